@@ -22,9 +22,11 @@ type BackupList struct {
 
 // A CreateBackupRequest takes a backup, and changes the stored options that are not nil.
 type CreateBackupRequest struct {
-	Volume   string `json:"volume"`
-	Location string `json:"location"`
-	Full     bool   `json:"full,omitempty"`
+	// Volume can also be the path of a directory, which is then archived. Directory takes its place for a path that is not UTF-8.
+	Volume    string    `json:"volume"`
+	Directory *FilePath `json:"directory,omitempty"`
+	Location  string    `json:"location"`
+	Full      bool      `json:"full,omitempty"`
 	// IfDue takes a backup only if there is none yet, or the schedule is due.
 	IfDue       bool           `json:"if_due,omitempty"`
 	Rate        *uint64        `json:"rate,omitempty"`
@@ -84,6 +86,13 @@ type CancelBackupRequest struct {
 	Forget   bool   `json:"forget,omitempty"` // also delete the backup job's snapshots and unfinished backup
 	// Junctions also stops the jobs of the inner volumes that are backed up there.
 	Junctions bool `json:"junctions,omitempty"`
+}
+
+// An ExclusionRequest keeps a volume out of the backups of a cluster or of an outer volume, or lets it in again.
+type ExclusionRequest struct {
+	Volume   string `json:"volume"`
+	Location string `json:"location"` // of those backups, which need not exist yet
+	Exclude  bool   `json:"exclude"`
 }
 
 // A MaintenanceRequest starts a verify or prune job, whose record is kept in Volume.

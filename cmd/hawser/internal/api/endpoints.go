@@ -310,13 +310,16 @@ type Endpoints struct {
 	ListBackups    func(ctx context.Context, location string, limit int) (BackupList, error)           `route:"GET /v1/backups" role:"read-only" query:"location limit" on:"any"`
 	ExpiredBackups func(ctx context.Context, location string, keep backup.Retention) ([]uint64, error) `route:"GET /v1/backups/expired" role:"read-only" query:"location keep=Keep keep_within_ns=Within keep_periods=Periods" on:"any"`
 	CheckBackup    func(ctx context.Context, volume, location string) error                            `route:"GET /v1/backups/check" role:"read-only" query:"volume location" on:"volume:volume"`
-	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups" role:"admin" on:"volume:Volume"`
+	CreateBackup   func(context.Context, CreateBackupRequest) (BackupJob, error)                       `route:"POST /v1/backups" role:"admin" on:"Directory volume:Volume"`
 	RestoreBackup  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/restore" role:"admin" on:"parent:Target volume:Volume"`
 	VerifyBackups  func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/verify" role:"admin" on:"any"`
 	PruneBackups   func(context.Context, BackupRequest) (BackupJob, error)                             `route:"POST /v1/backups/prune" role:"admin" on:"any"`
 	PromoteVolume  func(context.Context, PromoteRequest) (BackupJob, error)                            `route:"POST /v1/backups/promote" role:"admin" on:"volume:Volume"`
 	PreviewPromote func(ctx context.Context, volume string) ([]Exposure, error)                        `route:"GET /v1/backups/promote/preview" role:"read-only scan" query:"volume" on:"volume:volume"`
 	CancelBackup   func(context.Context, CancelBackupRequest) ([]BackupJob, error)                     `route:"POST /v1/backups/cancel" role:"admin" on:"pools"`
+
+	// ExcludeVolume also stops the volume's job there. A volume that is let in again joins the next backup.
+	ExcludeVolume func(context.Context, ExclusionRequest) error `route:"PUT /v1/backups/exclusion" role:"admin" on:"volume:Volume"`
 
 	// Backups of the whole cluster. No token may create one, because it stores the cluster's secrets under a
 	// key of the caller's choice. The caller of BeginClusterRestore restores the volumes and applies the dump.

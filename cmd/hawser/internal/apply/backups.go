@@ -20,26 +20,73 @@ import (
 
 var backupSection = section{name: "backups", plan: planBackups, dump: dumpBackups}
 
-const backupKind = "backup schedule"
+const (
+	backupKind    = "backup schedule"
+	exclusionKind = "backup exclusion"
+)
 
 func planBackups(ctx context.Context, p *planner, list *yaml.Node) {
-	jobs, ok := load(ctx, p, list, func(ctx context.Context) ([]api.BackupJob, error) { return backupJobs(ctx, p.client) })
+	all, ok := load(ctx, p, list, func(ctx context.Context) ([]api.BackupJob, error) { return p.client.BackupJobs(ctx, "") })
 	if !ok {
 		return
 	}
-	keys := append([]string{"volume", "to", "every", "rate", "key", "junctions", "keep", "keep_within"}, periodKeys("keep_")...)
-	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
-		return planBackup(ctx, p, e, jobs)
-	})
+	jobs := ownBackupJobs(all)
+	keys := append([]string{"volume", "to", "exclude", "every", "rate", "key", "junctions", "keep", "keep_within"}, periodKeys("keep_")...)
+	entries := p.readEntries(ctx, list, keys)
+	// The exclusions come first, so that a new schedule sends nothing of their volumes.
+	exclusions := slices.DeleteFunc(slices.Clone(entries), func(e *entry) bool { return !e.has("exclude") })
+	p.planEntries(ctx, exclusions, func(ctx context.Context, e *entry) error { return planExclusion(ctx, p, e, all) })
+	schedules := slices.DeleteFunc(entries, func(e *entry) bool { return e.has("exclude") })
+	p.planEntries(ctx, schedules, func(ctx context.Context, e *entry) error { return planBackup(ctx, p, e, jobs) })
 	for _, j := range jobs {
 		if j.Options.Every > 0 && !p.junctions.includes(jobs, j) {
 			p.noticeUnlisted(backupKind, j.Location)
 		}
 	}
+	for _, j := range all {
+		if j.Type == backup.TypeExclusion {
+			p.noticeUnlisted(exclusionKind, exclusionName(j.Volume, j.Location))
+		}
+	}
 }
 
+func exclusionName(volume, location string) string { return volume + " from " + location }
+
+func planExclusion(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob) error {
+	name, exclude := value(e, "volume", "", parseVolumeName), value(e, "exclude", false, parse.Bool)
+	if !e.has("to") || len(e.values) != 3 {
+		return errors.New("an entry with exclude needs the keys volume and to, and takes no other")
+	}
+	to, err := p.client.BackupLocation(ctx, value(e, "to", "", parseLocation))
+	if err = cmp.Or(e.err, err, p.declare(e, exclusionKind, exclusionName(name, to)), p.needDirectory(ctx, "/"+name)); err != nil {
+		return err
+	}
+	excluded, protected := false, false
+	for _, j := range jobs {
+		isWithin := j.Volume == name && strings.HasPrefix(j.Location, backup.InnerLocations(to))
+		excluded = excluded || j.Type == backup.TypeExclusion && (j.Volume == name && j.Location == to || isWithin)
+		protected = protected || j.Type == backup.TypeBackup && isWithin
+	}
+	if excluded == exclude {
+		return nil
+	}
+	req := api.ExclusionRequest{Volume: name, Location: to, Exclude: exclude}
+	c := Change{
+		Action: Update, Kind: exclusionKind, Name: exclusionName(name, to),
+		From: record{plain("exclude", fmt.Sprint(excluded))}.String(), To: record{plain("exclude", fmt.Sprint(exclude))}.String(),
+		run: func(ctx context.Context) error { return p.client.ExcludeVolume(ctx, req) },
+	}
+	if exclude && protected {
+		c.Risk = "the volume gets no further backups there"
+	}
+	p.add(c)
+	return nil
+}
+
+func parseLocation(text string) (string, error) { return text, nil }
+
 func planBackup(ctx context.Context, p *planner, e *entry, jobs []api.BackupJob) error {
-	name, to := value(e, "volume", "", parseVolumeName), value(e, "to", "", func(s string) (string, error) { return s, nil })
+	name, to := value(e, "volume", "", parseVolumeName), value(e, "to", "", parseLocation)
 	next := backup.Options{Every: value(e, "every", 0, parse.Duration), Rate: value(e, "rate", 0, parse.Rate)}
 	next.Keep, next.Within = value(e, "keep", 0, parseBackupCount[uint32]), value(e, "keep_within", 0, parse.Duration)
 	next.Periods = periodCounts(e, "keep_", parseBackupCount[uint16])
@@ -137,10 +184,9 @@ func parseBackupCount[T uint16 | uint32](text string) (T, error) {
 	return T(n), nil
 }
 
-// backupJobs returns the backup jobs that a file covers, which are all but those for the whole cluster.
-func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error) {
-	jobs, err := client.BackupJobs(ctx, "")
-	jobs = slices.DeleteFunc(jobs, func(j api.BackupJob) bool { return j.Type != backup.TypeBackup })
+// ownBackupJobs returns the backup jobs that a file covers, which are all but those for the whole cluster.
+func ownBackupJobs(all []api.BackupJob) []api.BackupJob {
+	jobs := slices.DeleteFunc(slices.Clone(all), func(j api.BackupJob) bool { return j.Type != backup.TypeBackup })
 	for _, outer := range slices.Clone(jobs) {
 		if outer.Volume == backup.WholeCluster {
 			jobs = slices.DeleteFunc(jobs, func(j api.BackupJob) bool {
@@ -148,7 +194,7 @@ func backupJobs(ctx context.Context, client *api.Client) ([]api.BackupJob, error
 			})
 		}
 	}
-	return jobs, err
+	return jobs
 }
 
 // includes reports whether a job follows from the schedule of the volume that has its volume's junction.
@@ -186,7 +232,13 @@ func backupRecord(volume string, o backup.Options) record {
 }
 
 func dumpBackups(ctx context.Context, d *dumper) (list []record, _ error) {
-	jobs, err := backupJobs(ctx, d.client)
+	all, err := d.client.BackupJobs(ctx, "")
+	for _, j := range all {
+		if j.Type == backup.TypeExclusion {
+			list = append(list, record{text("volume", j.Volume), text("to", j.Location), plain("exclude", "true")})
+		}
+	}
+	jobs := ownBackupJobs(all)
 	for _, j := range jobs {
 		if j.PlainOnRequest { // a new destination would otherwise inherit the key of the volume's other backups
 			j.Options.Key = backup.NoKey

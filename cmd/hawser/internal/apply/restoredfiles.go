@@ -136,6 +136,11 @@ func (f *restoredFiles) readDump(volume string, entries map[string][]savedEntry)
 	return nil
 }
 
+// wasExcluded reports whether the backup has left a volume out, so that it is restored without files.
+func (r *Restorer) wasExcluded(volume string) bool {
+	return slices.ContainsFunc(r.options.Saved.Volumes, func(v backup.SavedVolume) bool { return v.Name == volume && v.Excluded })
+}
+
 // omitNewerJunctions leaves out the junctions that the outer or the inner files did not have, because the
 // exports and permissions around them were not meant for the inner volume.
 func (r *Restorer) omitNewerJunctions() {
@@ -148,7 +153,7 @@ func (r *Restorer) omitNewerJunctions() {
 		case r.isMissing(e.path()):
 			r.lose("the junction %s to volume %s is omitted, because the volume or junction above it is not restored",
 				display(e.path()), inner)
-		case outerFiles != nil && outerFiles.junctions[dir] != inner:
+		case r.wasExcluded(volumeOf(dir)), outerFiles != nil && outerFiles.junctions[dir] != inner:
 			lacking = volumeOf(dir)
 		case innerFiles != nil && innerFiles.place != dir:
 			lacking = inner

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
@@ -60,12 +61,14 @@ func retentionFlags(cmd *cobra.Command, o *backup.Options) func() period.Change 
 
 func backupCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create VOLUME DEST", Short: "Back up a volume or the whole cluster, once or on a schedule", Args: cobra.ExactArgs(2),
+		Use: "create VOLUME|DIR DEST", Short: "Back up a volume or the whole cluster, once or on a schedule, or archive a directory", Args: cobra.ExactArgs(2),
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
 			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n" +
-			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n\n" + graceHelp,
+			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n" +
+			"A DIR is sent once, in full, to a DEST of its own. Exit status 0 means that the backup is complete.\n\n" + graceHelp,
 		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d\n" +
-			"  hawser backup create / s3://vault/site --every 1h --keep 24 --keep-daily 14 --keep-monthly 12 --key vault",
+			"  hawser backup create / s3://vault/site --every 1h --keep 24 --keep-daily 14 --keep-monthly 12 --exclude scratch --key vault\n" +
+			"  hawser backup create /main/home/ada s3://vault/left/ada",
 	}
 	var o backup.Options
 	cmd.Flags().DurationVar(&o.Every, "every", 0, "repeat at this interval")
@@ -74,15 +77,24 @@ func backupCreate() *cobra.Command {
 	periods := retentionFlags(cmd, &o)
 	backupRateFlag(cmd, &o)
 	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
+	exclude := cmd.Flags().StringSlice("exclude", nil, "leave these `volumes` out of the backups at DEST, now and later")
+	include := cmd.Flags().StringSlice("include", nil, "take these excluded `volumes` back in")
 	var confirmed bool
 	request := func(args []string) api.CreateBackupRequest {
+		var exact *api.FilePath
+		if !utf8.ValidString(args[0]) {
+			exact = new(api.NewFilePath(args[0]))
+		}
 		return api.CreateBackupRequest{
-			Volume: args[0], Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
+			Volume: args[0], Directory: exact, Location: args[1], Full: *full, Rate: ifChanged(cmd, "rate", o.Rate), Every: ifChanged(cmd, "every", o.Every),
 			Keep: ifChanged(cmd, "keep", o.Keep), KeepWithin: ifChanged(cmd, "keep-within", o.Within), KeepPeriods: periods(),
 			Key: o.Key, Confirmed: confirmed, Junctions: ifChanged(cmd, junctionsFlagName, *junctions),
 		}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		if err := changeExclusions(ctx, c, *exclude, *include); err != nil {
+			return api.BackupJob{}, err
+		}
 		if isWholeCluster(c.args[0]) {
 			return createClusterBackup(ctx, c, request(c.args))
 		}
@@ -99,6 +111,19 @@ func backupCreate() *cobra.Command {
 	return askBeforeLoss(cmd, &confirmed, func(ctx context.Context, c *call) []string {
 		return retentionLosses(ctx, c.Client, request(c.args))
 	})
+}
+
+// changeExclusions applies --exclude and --include. That precedes the request for a backup, so no excluded data is sent.
+func changeExclusions(ctx context.Context, c *call, exclude, include []string) error {
+	if i := slices.IndexFunc(include, func(name string) bool { return slices.Contains(exclude, name) }); i >= 0 {
+		return usageError(c.cmd, fmt.Errorf("%q is in both --exclude and --include", include[i]))
+	}
+	for i, name := range slices.Concat(exclude, include) {
+		if err := c.ExcludeVolume(ctx, api.ExclusionRequest{Volume: name, Location: c.args[1], Exclude: i < len(exclude)}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // warnOfPlaintext points out a plain destination in a cluster that has encryption keys.
@@ -129,6 +154,7 @@ func backupRestore() *cobra.Command {
 			"Its files get their saved classes, unless you first create the volume with another class than the default.\n" +
 			"The command lists the settings that it leaves out. Repeat it with --settings to add them.\n" +
 			"With --path, restore one file or tree to NEWPATH in an existing volume. It appears there when it is complete.\n" +
+			"The archive of a directory needs no --path.\n" +
 			"The volumes in its junctions are restored and placed too. They keep their names if NEWVOLUME\n" +
 			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
 			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.\n" +
@@ -162,10 +188,8 @@ func backupRestore() *cobra.Command {
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		req := request(c.args)
-		if req.Source != nil && includesJunctions(cmd) {
-			if err := tree.LocateSource(ctx, &c.Endpoints, &req); err != nil {
-				return api.BackupJob{}, err
-			}
+		if err := tree.LocateSource(ctx, &c.Endpoints, &req, includesJunctions(cmd)); err != nil {
+			return api.BackupJob{}, err
 		}
 		if !ignoresSpace(c) {
 			room := tree.Room{Client: &c.Endpoints}
@@ -181,6 +205,9 @@ func backupRestore() *cobra.Command {
 			return false, nil
 		}
 		found, err := c.BackupJunctions(ctx, c.args[0], o.Backup)
+		if tree.RestoresDirectory(found, c.args[1]) {
+			return false, nil
+		}
 		return len(found.Junctions) > 0 || namesJunctions(cmd), err
 	}
 	withJunctions(cmd, alsoInnerBackups, backupTimeout, isTree, func(ctx context.Context, c *call) error { return restoreTree(ctx, c, request(c.args)) })
@@ -373,7 +400,7 @@ func backupStatus() *cobra.Command {
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		asTable(backupRows)(w, jobs)
 		for _, j := range jobs {
-			if j.Error != "" || j.Gaps() != nil {
+			if j.Error != "" || j.Gaps() != nil || j.State == backup.Excluded {
 				fmt.Fprintln(w, describeBackupJob(j))
 			}
 			writeLeftOut(w, j)
@@ -394,7 +421,8 @@ func backupStatus() *cobra.Command {
 func backupCancel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "cancel DEST", Short: "Stop the schedule and the backup, verify and prune jobs of DEST", Args: cobra.ExactArgs(1),
-		Long:    "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.",
+		Long: "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.\n" +
+			"If DEST is that of one volume within the backups of a cluster or a tree, those leave the volume out from now on.",
 		Example: "  hawser backup cancel s3://vault/main --job verify\n  hawser backup cancel s3://vault/main --forget",
 	}
 	var req api.CancelBackupRequest
@@ -413,6 +441,10 @@ func backupCancel() *cobra.Command {
 		return jobs, err
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {
+			if j.State == backup.Excluded {
+				fmt.Fprintln(w, describeBackupJob(j))
+				continue
+			}
 			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)
 			if j.Staging != "" {
 				fmt.Fprintf(w, "its partial copy is in %s: repeat the restore to resume it, or remove that directory\n", quoteUnprintable(j.Staging))

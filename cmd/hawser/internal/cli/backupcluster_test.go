@@ -109,7 +109,7 @@ exports: [{path: /main/j/x, clients: ["192.0.2.1(rw)"]}, {path: /main/gone, clie
 	f.fails("backup restore "+dest+" /", "this cluster writes the backups")
 	f.fails("backup restore "+dest+" /copy", "whole cluster")
 	f.says("backup cancel " + dest + "/volumes/far-2")
-	f.awaits("health", "do not cover volume far: its job was cancelled")
+	f.says("backup status", "leave out volume far")
 	f.says("backup cancel "+dest, "stopped the backup job for "+dest+"\n", "main-1")
 	f.says("backup status", "!every")
 	before := filesBelow(t, dest)

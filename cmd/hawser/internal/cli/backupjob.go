@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/period"
 )
@@ -99,6 +100,8 @@ func backupKind(b *backup.Backup) string {
 
 func backupProgress(j api.BackupJob) string {
 	switch {
+	case j.State == backup.Excluded:
+		return "-"
 	case j.Volume == backup.WholeCluster:
 		return "the configuration"
 	case j.Type == backup.TypePrune:
@@ -113,8 +116,15 @@ func backupProgress(j api.BackupJob) string {
 	return fmt.Sprintf("%s, files: %d", humanize.IBytes(j.Bytes), j.Files)
 }
 
+// backupSource shows the path of the volume or directory that a job backs up.
+func backupSource(j api.BackupJob) bytename.Path {
+	return bytename.Path("/" + j.Volume + string(j.Directory))
+}
+
 func describeBackupJob(j api.BackupJob) string {
 	switch b := j.Last; {
+	case j.State == backup.Excluded:
+		return fmt.Sprintf("the backups at %s leave out volume %s; `hawser backup create` with --include %[2]s takes it back in", j.Location, j.Volume)
 	case j.Error != "":
 		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
 	case j.Waiting || b == nil:
@@ -122,14 +132,14 @@ func describeBackupJob(j api.BackupJob) string {
 	case j.Volume == backup.WholeCluster:
 		return strings.TrimSuffix(fmt.Sprintf("backup %d of the cluster's configuration is complete at %s; %s", b.Number, j.Location, backupSettings(j.Options)), "; ")
 	case j.Type == backup.TypeBackup && b.Gaps != nil:
-		return fmt.Sprintf("backup %d of /%s at %s is incomplete: %s", b.Number, j.Volume, j.Location, quoteUnprintable(b.Gaps.String()))
+		return fmt.Sprintf("backup %d of %s at %s is incomplete: %s", b.Number, backupSource(j), j.Location, quoteUnprintable(b.Gaps.String()))
 	case b.Gaps != nil:
 		return fmt.Sprintf("%s has backup %d, but is incomplete: %s; those ranges read as zeros", quoteUnprintable(cmp.Or(j.Target, "/"+j.Volume)), b.Number, quoteUnprintable(b.Gaps.String()))
 	case j.Type == backup.TypeExtract:
 		return fmt.Sprintf("restored %s from backup %d, taken %s (%s)", quoteUnprintable(j.Target), b.Number, b.Time.Format(time.RFC3339), backupProgress(j))
 	case j.Type == backup.TypeBackup:
-		return strings.TrimSuffix(fmt.Sprintf("backup %d of /%s is complete at %s (%s, %s sent); %s",
-			b.Number, j.Volume, j.Location, backupKind(b), humanize.IBytes(b.Sent), backupSettings(j.Options)), "; ")
+		return strings.TrimSuffix(fmt.Sprintf("backup %d of %s is complete at %s (%s, %s sent); %s",
+			b.Number, backupSource(j), j.Location, backupKind(b), humanize.IBytes(b.Sent), backupSettings(j.Options)), "; ")
 	case j.Options.Follow:
 		return fmt.Sprintf("/%s is read-only and follows %s; it has backup %d, taken %s", j.Volume, j.Location, b.Number, b.Time.Format(time.RFC3339))
 	default:
@@ -169,6 +179,9 @@ func backupRows(t io.Writer, jobs []api.BackupJob) {
 		}
 		if j.Type == backup.TypeVerify || j.Type == backup.TypePrune {
 			j.Volume = "-"
+		}
+		if j.Directory != nil {
+			j.Volume = backupSource(j).String()
 		}
 		progress := backupProgress(j)
 		if tree.AwaitsJunctions(j) {

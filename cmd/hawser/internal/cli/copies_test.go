@@ -48,6 +48,7 @@ func TestSuccessMeansAnEqualCopy(t *testing.T) {
 		{"migration", (*copyTrial).migrate},
 		{"import", (*copyTrial).importBucket},
 		{"pack", (*copyTrial).pack},
+		{"archive", (*copyTrial).archive},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
@@ -307,6 +308,30 @@ func (c *copyTrial) backUp() {
 	}
 	if c.succeeds(true, "backup", "restore", dest, restored+"-standby", "--follow") {
 		c.wantEqual("backup restore --follow", c.view(c.nfs, restored+"-standby"), want)
+	}
+}
+
+// archive archives a directory, which may be in a junction or contain one, and restores it in the way that suits it.
+func (c *copyTrial) archive() {
+	all := c.grow()
+	dirs := slices.DeleteFunc(c.entries(c.nfs, "/main", fs.ModeDir), func(dir string) bool { return dir == "/main" })
+	for i, dir := range []string{c.oneOf(dirs), path.Dir(c.junctions[len(c.junctions)-1])} {
+		if dir == "/main" || slices.Contains(c.junctions, dir) { // a whole volume
+			continue
+		}
+		name, want := fmt.Sprintf("/r%d-%d", c.pass, i), all.below(strings.TrimPrefix(dir, "/main/"))
+		c.succeeds(false, "backup", "create", dir, c.dir+name)
+		c.succeeds(false, "backup", "restore", c.dir+name, name)
+		within := strings.TrimPrefix(dir, "/main")
+		for _, at := range c.junctions { // outer ones first
+			if rest, inside := strings.CutPrefix(dir, at+"/"); inside {
+				within = "/" + rest
+			}
+		}
+		c.wantEqual("backup create DIR", c.view(c.nfs, name+within), want)
+		if c.succeeds(c.hasJunctionBelow(dir), "backup", "restore", c.dir+name, name+"/copy") {
+			c.wantEqual("backup restore of an archive", c.view(c.nfs, name+"/copy"), want)
+		}
 	}
 }
 

@@ -463,7 +463,7 @@ func drillUncoveredVolume(d *drill) {
 	d.form(1)
 	n, dest := d.nodes[0], filepath.Join(d.dir, "backups", "site")
 	d.exec(n, "backup", "create", "/", dest, "--every", "1h")
-	d.exec(n, "backup", "cancel", dest+"/volumes/main-1")
+	d.exec(n, "backup", "create", "/main", dest+"/volumes/main-1", "--every", "0")
 	d.awaitRefusal(n, "do not cover volume main", "health")
 	d.do(n, "hawser backup status")
 	d.do(n, "hawser backup create / DEST", "DEST="+dest)

@@ -208,7 +208,7 @@ var otherChanges = exemptions{
 		PlanRestart RestartNode PowerDown MoveAddress Drain SpreadAddresses RecoverPool`,
 	"Tokens and attachments are neither dumped nor saved.": `CreateAPIToken RevokeAPIToken Attach Detach`,
 	"It changes or removes a setting that another call makes.": `RemoveAddress DeleteVolume UndeleteVolume MoveVolume RemoveJunction
-		RemoveQuota Unseal SetRemote RemoveRemote RemoveKey RemoveLifecycleRule CancelBackup`,
+		RemoveQuota Unseal SetRemote RemoveRemote RemoveKey RemoveLifecycleRule CancelBackup ExcludeVolume`,
 	"It is a step of another call.": `IndexParents IndexNames DiscardBackups MaintainBackups IncludeInBackup FenceKey`,
 	"It works on data or locks.": `RemoveTree UndoRemoval FreeRemoval CancelConversion Scrub BreakLocks BreakLock CloseFiles
 		CreateSnapshot DeleteSnapshot BeginRestore CancelRestore RollBack Warm CheckRemote VerifyBackups PruneBackups

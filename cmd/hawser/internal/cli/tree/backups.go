@@ -16,16 +16,21 @@ type AwaitFunc func(*api.BackupJob) error
 
 // AwaitBackups waits for the backups that a job has requested from its inner volumes, and returns their jobs.
 // The job must have finished, which implies that it has reached them. For a standby, which gets no
-// backup, it returns the job that follows another destination.
+// backup, it returns the job that follows another destination, and for an excluded volume its exclusion.
 func AwaitBackups(ctx context.Context, client *api.Endpoints, outer api.BackupJob, await AwaitFunc) (jobs []api.BackupJob, _ error) {
-	t, err := Open(ctx, client, outer.Volume)
+	t, err := Open(ctx, client, "/"+outer.Volume+string(outer.Directory))
 	if err != nil {
 		return nil, err
 	}
 	reached := map[string]string{outer.Volume: outer.Location} // by the volumes that have passed the request on
+	excluded := map[string]bool{}                              // with the volumes in their junctions
 	_, err = t.InTurn(func(i int, v api.TreeVolume) (api.BackupJob, error) {
 		if i == 0 {
 			return outer, nil
+		}
+		if excluded[v.Outer] {
+			excluded[v.Volume] = true
+			return api.BackupJob{}, nil
 		}
 		if v.JunctionLost {
 			return api.BackupJob{}, errors.New("a recovery has lost the directory of its junction: " +
@@ -41,6 +46,10 @@ func AwaitBackups(ctx context.Context, client *api.Endpoints, outer api.BackupJo
 		}
 		if j, standby := backup.FollowingJob(all); standby {
 			jobs = append(jobs, j)
+			return j, nil
+		}
+		if j, ok := backup.FindExclusion(all, location); ok {
+			jobs, excluded[v.Volume] = append(jobs, j), true
 			return j, nil
 		}
 		j, ok := findJob(all, backup.TypeBackup, location)
@@ -91,7 +100,7 @@ func EachDestination(ctx context.Context, client *api.Endpoints, location string
 		}
 		for _, next := range all {
 			failures = append(failures, visit(next, slices.ContainsFunc(newest.Junctions, func(j backup.Junction) bool {
-				return j.Follows == "" && backup.InnerLocation(newest.Location, j.Volume, j.ID) == next
+				return j.IsBackedUp() && backup.InnerLocation(newest.Location, j.Volume, j.ID) == next
 			})))
 		}
 		return errors.Join(failures...)

@@ -21,9 +21,17 @@ func AwaitClusterBackups(ctx context.Context, client *api.Endpoints, outer api.B
 	if err != nil {
 		return nil, err
 	}
+	excluded := map[string]bool{}
+	for _, j := range all {
+		if j.Type == backup.TypeExclusion && j.Location == outer.Location {
+			jobs, excluded[j.Volume] = append(jobs, j), true
+		}
+	}
 	var failed inner.Failures
 	for _, j := range all {
 		switch {
+		case excluded[j.Volume]:
+			continue
 		case j.Type == backup.TypeRestore && j.Options.Follow:
 		case j.Type == backup.TypeBackup && strings.HasPrefix(j.Location, backup.InnerLocations(outer.Location)):
 			failed.Add(j.Volume, await(&j))
@@ -157,6 +165,8 @@ func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
 		earlier, started := findJob(jobsOf[v.Name], backup.TypeRestore, v.Location)
 		switch {
 		case v.Follows != "":
+		case v.Excluded:
+			unstarted = append(unstarted, v.Name)
 		case started && earlier.Last != nil && earlier.Ended() && !r.canComplete(earlier):
 			r.jobs = append(r.jobs, earlier)
 		case started:

@@ -139,6 +139,11 @@ func (r *ClusterRestore) conclude(ctx context.Context) error {
 }
 
 func (r *ClusterRestore) noteNextSteps(ctx context.Context) error {
+	for _, v := range r.saved.Volumes {
+		if v.Excluded && v.Follows == "" && !r.isPruned() {
+			r.Notice(describeEmptyVolume(ctx, &r.Client.Endpoints, v.Name, v.Location))
+		}
+	}
 	withheld := r.settings.Withheld()
 	for _, j := range r.restored {
 		if j.Settings != nil && !r.takesOver() {

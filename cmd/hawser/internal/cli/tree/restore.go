@@ -109,6 +109,16 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 			}
 			continue
 		}
+		if junction.Excluded {
+			if restored && await != nil {
+				location := backup.InnerLocation(p.location, junction.Volume, junction.ID)
+				name := r.nameFor(junction.Volume, location)
+				err := r.addEmpty(ctx, at, name, location)
+				r.failed.Add(name, err)
+				joined = joined && err == nil
+			}
+			continue
+		}
 		next, err := r.startInner(ctx, p, junction)
 		if err != nil {
 			r.failed.Add(next.volume, fmt.Errorf("cannot restore it for the junction %q: %w", at, err))
@@ -129,6 +139,32 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 	for _, next := range parts {
 		r.visit(ctx, next, await)
 	}
+}
+
+// addEmpty places an empty volume where the backup has an excluded one. It places no volume that has files.
+func (r *Restore) addEmpty(ctx context.Context, at, name, location string) error {
+	root, err := request(ctx, r.Client.Directory, "/"+name)
+	if err == nil && root == nil {
+		_, err = request(ctx, r.Client.CreateVolume, api.Volume{Name: name})
+	}
+	if err != nil {
+		return err
+	}
+	if root != nil && !root.Empty {
+		r.Notice(fmt.Sprintf("the backup left out the volume at %q, and volume %s has files, so the restore adds no junction there", at, name))
+		return nil
+	}
+	r.Notice(describeEmptyVolume(ctx, r.Client, name, location))
+	return r.addJunction(ctx, at, name)
+}
+
+// describeEmptyVolume returns the notice for an excluded volume, whose own backups would be at location.
+func describeEmptyVolume(ctx context.Context, client *api.Endpoints, name, location string) string {
+	text := fmt.Sprintf("volume %s is created empty, without its quotas, rules and inner volumes, because the backup left it out", name)
+	if earlier, err := junctionsOf(ctx, client, location, 0); err == nil {
+		text += fmt.Sprintf("; %s has its files of %s", location, earlier.Backup.Time.Format(time.RFC3339))
+	}
+	return text
 }
 
 // completeSettings repeats the job of p for the seals and rules that have waited for its junctions.
@@ -170,30 +206,82 @@ func (r *Restore) nameFor(old, location string) string {
 	return name
 }
 
+// RestoresDirectory reports whether a restore without a source is meant for the directory of an archive,
+// because its target is within a volume.
+func RestoresDirectory(found backup.Junctions, target string) bool {
+	return found.Directory != nil && path.Dir(path.Clean("/"+target)) != "/"
+}
+
 // LocateSource changes the request for one file or tree so that it names the backup of the volume that held it.
-// It fails if the tree contained a junction, whose files the copy would lack.
-func LocateSource(ctx context.Context, client *api.Endpoints, req *api.BackupRequest) error {
-	found, err := junctionsOf(ctx, client, req.Location, req.Backup)
-	if err != nil || found.Backup.Volume == backup.WholeCluster { // the server refuses that
+// With junctions, it follows those, and fails if the tree contained one, whose files the copy would lack.
+func LocateSource(ctx context.Context, client *api.Endpoints, req *api.BackupRequest, junctions bool) error {
+	if req.Source == nil && !strings.Contains(strings.Trim(req.Volume, "/"), "/") {
+		return nil
+	}
+	top, err := junctionsOf(ctx, client, req.Location, req.Backup)
+	if err != nil {
 		return err
 	}
-	source := backup.SourcePath(req.Source.Exact(), found.Backup.Volume)
-	for _, j := range found.Junctions {
-		if rest, inside := strings.CutPrefix(source+"/", string(j.Path)+"/"); inside {
-			req.Location, req.Source = backup.InnerLocation(found.Location, j.Volume, j.ID), new(api.NewFilePath("./"+rest))
-			if req.Backup != 0 {
-				req.Backup, err = nearestBackup(ctx, client, req.Location, found.Backup.Time)
-			}
-			if err != nil {
+	if req.Source == nil {
+		if !RestoresDirectory(top, req.Volume) {
+			return nil
+		}
+		req.Source, req.Target, req.Volume = new(api.NewFilePath("."+string(top.Directory))), new(api.NewFilePath(req.Volume)), ""
+	}
+	for found := top; junctions || found.Backup.Volume == backup.WholeCluster; {
+		j, rest, err := findJunction(top, found, backup.SourcePath(req.Source.Exact(), found.Backup.Volume))
+		if err != nil || j == nil {
+			return err
+		}
+		outer := found.Location
+		if top.Backup.Volume == backup.WholeCluster {
+			outer = top.Location
+		}
+		req.Location, req.Source = backup.InnerLocation(outer, j.Volume, j.ID), new(api.NewFilePath("./"+rest))
+		if j.Excluded {
+			return cluster.ENOENT.Errorf("the backup left out volume %s: any earlier backups of it are at %s", j.Volume, req.Location)
+		}
+		if req.Backup != 0 {
+			if req.Backup, err = nearestBackup(ctx, client, req.Location, top.Backup.Time); err != nil {
 				return err
 			}
-			return LocateSource(ctx, client, req)
 		}
-		if strings.HasPrefix(string(j.Path), strings.TrimSuffix(source, "/")+"/") {
-			return RefuseOmission(path.Join("/", found.Backup.Volume, string(j.Path)))
+		if found, err = junctionsOf(ctx, client, req.Location, req.Backup); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// findJunction returns the junction of a backup through which a path leads, or nil, and the rest of the path.
+// found belongs to the backup top. If that is a cluster's, it has the volumes in all junctions.
+func findJunction(top, found backup.Junctions, source string) (_ *backup.Junction, rest string, _ error) {
+	list, listedByTop := found.Junctions, !found.Included && top.Backup.Volume == backup.WholeCluster
+	if listedByTop {
+		list = found.Omitted
+	}
+	for _, j := range list {
+		at := path.Join("/", found.Backup.Volume, string(j.Path))
+		if strings.HasPrefix(string(j.Path), strings.TrimSuffix(source, "/")+"/") {
+			return nil, "", RefuseOmission(at)
+		}
+		rest, inside := strings.CutPrefix(source+"/", string(j.Path)+"/")
+		if !inside {
+			continue
+		}
+		if !listedByTop {
+			return &j, rest, nil
+		}
+		i := slices.IndexFunc(top.Junctions, func(v backup.Junction) bool { return v.ID == j.ID })
+		if i < 0 {
+			return nil, "", cluster.ENOENT.Errorf("backup %d at %s lacks the volume in the junction %q", top.Backup.Number, top.Location, at)
+		}
+		return &top.Junctions[i], rest, nil
+	}
+	if found.Backup.Volume == backup.WholeCluster {
+		return nil, "", cluster.ENOENT.Errorf("backup %d at %s has no volume for %q: see `hawser backup list`", top.Backup.Number, top.Location, source)
+	}
+	return nil, "", nil
 }
 
 // RefuseOmission returns the error for the copy of a tree that contains a junction.

@@ -163,7 +163,7 @@ func ClusterNeed(ctx context.Context, client *api.Endpoints, location string) (*
 	}
 	newest := make([]backup.Junctions, len(outer.Junctions))
 	outcomes := inner.InParallel(ctx, len(newest), func(ctx context.Context, i int) (err error) {
-		if j := outer.Junctions[i]; j.Follows == "" {
+		if j := outer.Junctions[i]; j.IsBackedUp() {
 			newest[i], err = client.BackupJunctions(ctx, backup.InnerLocation(outer.Location, j.Volume, j.ID), 0)
 		}
 		return err

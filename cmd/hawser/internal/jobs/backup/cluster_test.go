@@ -293,6 +293,8 @@ func TestUncoveredVolumes(t *testing.T) {
 		{1, time.Hour, job(Retrying, time.Hour, 4*time.Hour), "was taken at"},
 		{1, time.Minute, job(Done, 0, 0), "cancelled"},
 		{1, time.Minute, job(Failed, time.Hour, 0), "failed"},
+		{1, time.Hour, append(job(Done, 0, 0), Status{Type: TypeExclusion, Location: "/site"}), ""},
+		{1, time.Hour, append(job(Done, 0, 0), Status{Type: TypeExclusion, Location: "/other"}), "cancelled"},
 		{2, time.Minute, nil, ""},
 		{2, time.Hour, job(Scheduled, time.Hour, 0), "no finished backup"},
 		{2, time.Hour, []Status{{Type: TypeBackup, Location: "/site/volumes/v-2", Options: j.Spec.Options, Last: &Backup{}}}, "does not list it"},

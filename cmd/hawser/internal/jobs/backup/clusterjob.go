@@ -34,7 +34,7 @@ type ClusterJob struct {
 	// Scheduled is the time from which the schedule counts. A backup for a new volume does not change it.
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	Last      *Backup   `json:"last,omitempty"`
-	// Volumes has the volumes that Last restores, and Standbys those that it omits.
+	// Volumes has the volumes that Last restores, and Standbys those that it omits, which include the excluded ones.
 	Volumes  []cluster.VolumeID `json:"volumes,omitempty"`
 	Standbys []cluster.VolumeID `json:"standbys,omitempty"`
 
@@ -218,7 +218,7 @@ func (s Stores) inheritedClusterKey(v registry.View) (cluster.KeyID, error) {
 
 // Includes reports whether a location is that of one of the job's volumes.
 func (j *ClusterJob) Includes(location string) bool {
-	return strings.HasPrefix(location, InnerLocations(j.Spec.Location.Name))
+	return isWithin(location, j.Spec.Location.Name)
 }
 
 // changeOptions keeps the earlier retention in force for a grace period, unless the request is confirmed.

@@ -227,6 +227,7 @@ func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Vol
 		}
 		req := req
 		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(spec.Location.Name, list[i].Volume, v.ID)
+		list[i].Excluded = isExcluded(jobs, req.Location)
 		return a.Include(ctx, req)
 	})
 	var failed inner.Failures
@@ -275,7 +276,7 @@ func (a *clusterAttempt) publish(ctx context.Context, list []Junction, newest ba
 		j.Served, j.Last = max(j.Served, spec.Request), &Backup{Number: m.Number, Summary: m.Summary}
 		j.Volumes, j.Standbys = nil, nil
 		for _, v := range list {
-			if v.Follows == "" {
+			if v.IsBackedUp() {
 				j.Volumes = append(j.Volumes, v.ID)
 			} else {
 				j.Standbys = append(j.Standbys, v.ID)

@@ -65,7 +65,7 @@ const (
 
 // Create sets up the backups of v to l. change edits the stored options, which apply at once.
 func (s Stores) Create(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
-	return s.configure(ctx, v, l, when, requestedKey(change), func(_ *Repository, spec *Spec) error {
+	return s.configure(ctx, v, "", l, when, requestedKey(change), func(_ *Repository, spec *Spec) error {
 		change(&spec.Options)
 		spec.Grace = grace{}
 		return nil
@@ -79,7 +79,8 @@ func requestedKey(change func(*Options)) string {
 	return o.Key
 }
 
-func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigger, keyName string, change func(*Repository, *Spec) error) (Status, error) {
+// configure creates or changes a backup job. dir is its header.Directory.
+func (s Stores) configure(ctx context.Context, v Volume, dir rawText, l Location, when Trigger, keyName string, change func(*Repository, *Spec) error) (Status, error) {
 	key := volume.JobKey{Type: TypeBackup, Name: l.Name}
 	j, exists := v.View().Job(key)
 	old, _, _ := decodeJob(&j)     // activate reports an error
@@ -91,7 +92,7 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 			return Status{}, err
 		}
 	}
-	r, claim, err := s.openWithKey(ctx, v, l, &old, keyName)
+	r, claim, err := s.openWithKey(ctx, v, dir, l, &old, keyName)
 	if err != nil {
 		return Status{}, err
 	}
@@ -130,12 +131,12 @@ func (s Stores) configure(ctx context.Context, v Volume, l Location, when Trigge
 
 // openWithKey is openFor for the backup job whose spec is old. It refuses to change between
 // plain and encrypted backups, and returns the result of adoptKey.
-func (s Stores) openWithKey(ctx context.Context, v Volume, l Location, old *Spec, keyName string) (*Repository, *keyClaim, error) {
+func (s Stores) openWithKey(ctx context.Context, v Volume, dir rawText, l Location, old *Spec, keyName string) (*Repository, *keyClaim, error) {
 	plain := keyName == NoKey
 	if plain && old.Repository.Encrypted {
 		return nil, nil, plainRefusal(l)
 	}
-	r, err := s.openFor(ctx, l, v.View(), cmp.Or(keyName, old.Key))
+	r, err := s.openFor(ctx, l, v.View(), dir, cmp.Or(keyName, old.Key))
 	switch {
 	case err != nil:
 		return nil, nil, err

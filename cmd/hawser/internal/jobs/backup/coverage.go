@@ -32,7 +32,8 @@ func findInnerJob(jobs []Status, outer string, id cluster.VolumeID) (_ Status, n
 
 // Uncovered says why the job's schedule does not protect a live volume that has some jobs, or returns "".
 func (j *ClusterJob) Uncovered(v registry.Volume, jobs []Status, now cluster.Time) string {
-	if _, standby := FollowingJob(jobs); standby || j.Spec.Every == 0 {
+	_, standby := FollowingJob(jobs)
+	if standby || isExcluded(jobs, InnerLocations(j.Spec.Location.Name)) || j.Spec.Every == 0 {
 		return ""
 	}
 	own, _, exists := findInnerJob(jobs, j.Spec.Location.Name, v.ID)

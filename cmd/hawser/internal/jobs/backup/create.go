@@ -72,7 +72,11 @@ func (t *task) backUp(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := deleteSnapshots(ctx, t.Volume, t.run.Job().ID, c.Last.Snapshot); err != nil {
+	oldestNeeded := c.Last.Snapshot
+	if t.spec.Repository.Directory != "" { // no archive builds on another
+		oldestNeeded++
+	}
+	if err := deleteSnapshots(ctx, t.Volume, t.run.Job().ID, oldestNeeded); err != nil {
 		return err
 	}
 	if t.spec.Every > 0 {
@@ -179,7 +183,7 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	switch last, dropped := t.cursor.Last, t.cursor.Pending; {
 	case dropped != nil && dropped.Scanned: // a deposed leader may still publish it
 		s.Number = max(s.Number, dropped.Number+1)
-	case last == nil || last.Request < t.spec.FullRequest:
+	case last == nil || last.Request < t.spec.FullRequest || t.spec.Repository.Directory != "":
 	case newest.Number < last.Number:
 		return fmt.Errorf("%w: node %s does not find backup %d, so the destination was changed or differs between nodes", errDamaged, t.Stores.Node, last.Number)
 	case newest == last.backupID && t.hasSnapshot(last.Snapshot):
@@ -212,6 +216,9 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 // scan writes the layer with the snapshot's changes.
 func (t *task) scan(ctx context.Context, s *source, w *layerWriter) error {
 	sc, err := scanSnapshots(t.Volume.View(), s.Base, s.Snapshot)
+	if err == nil && t.spec.Repository.Directory != "" {
+		err = t.limitToArchive(ctx, sc, s)
+	}
 	missing, sent := &layerWriter{uploader: w.uploader, draft: &s.Skipped, fanout: w.fanout}, s.Draft.After
 	if err == nil {
 		sc.wholeClasses, sc.everyInode = s.Contents != nil, s.EveryInode

@@ -35,6 +35,7 @@
 //
 // A job that includes junctions gives each inner volume a job of its own, after each snapshot
 // (junctions.go and package inner). The repositories share nothing, and number their backups separately.
+// A volume can be kept out of that (exclusion.go). A repository can also be for one directory (archive.go).
 //
 // The repository of a whole cluster is that of a volume "/" without files, whose junctions are all
 // volumes. Its manifests have version 4 or 5, and hold the configuration (configuration.go). Its job has a

@@ -64,7 +64,7 @@ func (s *Spec) retentionAt(now time.Time) Retention {
 // CreateWithGrace is like Create, but if the change of retention would delete existing
 // backups, the earlier retention also stays in force for durable.GracePeriod.
 func (s Stores) CreateWithGrace(ctx context.Context, v Volume, l Location, when Trigger, change func(*Options)) (Status, error) {
-	return s.configure(ctx, v, l, when, requestedKey(change), changeWithGrace(ctx, v, change))
+	return s.configure(ctx, v, "", l, when, requestedKey(change), changeWithGrace(ctx, v, change))
 }
 
 // changeWithGrace returns the change of a spec that CreateWithGrace makes.

@@ -59,7 +59,7 @@ func TestThinningWaits(t *testing.T) {
 	rule := Retention{Periods: period.Counts{Monthly: 2}}
 	must(s.Stores.CreateWithGrace(t.Context(), s, s.location, Now, func(o *Options) { o.Retention = rule }))
 	s.finish(TypeBackup)
-	s.wantBackups(1, 2, 3, 4)
+	s.wantNumbers(1, 2, 3, 4)
 	if !rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 3}}) || rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 1}}) {
 		t.Error("the counts of a period are not compared")
 	}

@@ -251,11 +251,15 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 	if j.Type == TypeRestore {
 		return t.restore(ctx)
 	}
+	if j.Type == TypeBackup && isExcluded(Statuses(w.Volume), j.Name) { // an inclusion has raced with the exclusion, or its command has failed
+		return Cancel(ctx, w.Volume, describe(w.Volume, &j), false)
+	}
 	if t.repo, err = t.Stores.reopen(ctx, &t.spec); err != nil {
 		return err
 	}
 	switch j.Type {
 	case TypeBackup:
+		t.Inner = t.spec.Repository.innerVolumes(w.Inner)
 		return t.backUp(ctx)
 	case TypeVerify:
 		return t.verify(ctx)

@@ -29,7 +29,12 @@ type Junction struct {
 	ID     cluster.VolumeID `json:"volume_id"`
 	// Follows is set for a standby, which has no backups of its own. It is the location that the volume follows.
 	Follows string `json:"follows,omitempty"`
+	// Excluded means that the backup has left the volume out on request. Its location may have earlier backups.
+	Excluded bool `json:"excluded,omitempty"`
 }
+
+// IsBackedUp reports whether the backup that lists j is meant to have the files of its volume.
+func (j *Junction) IsBackedUp() bool { return j.Follows == "" && !j.Excluded }
 
 // FollowingJob returns the job that makes a volume a standby, given all its jobs.
 func FollowingJob(jobs []Status) (_ Status, ok bool) {
@@ -99,6 +104,7 @@ func (t *task) listJunctions(ctx context.Context) ([]Junction, error) {
 		jobs, err := t.JobsOf(ctx, v.Name)
 		following, _ := FollowingJob(jobs)
 		list[i] = Junction{Path: []byte(v.Path), Volume: v.Name, ID: v.ID, Follows: following.Location}
+		list[i].Excluded = isExcluded(jobs, InnerLocation(t.spec.Location.Name, v.Name, v.ID))
 		return err // includeInner reports the volume
 	})
 	return list, nil
@@ -168,9 +174,12 @@ func (r *Repository) readJunctions(ctx context.Context, name string) ([]Junction
 type Junctions struct {
 	Location string `json:"location"`
 	Backup   Backup `json:"backup"`
-	// Included is false if the backup was made without junctions. It then does not say which there were.
+	// Included is false if the backup was made without junctions. Omitted then has their paths and ids, if they are known.
 	Included  bool       `json:"included"`
 	Junctions []Junction `json:"junctions"`
+	Omitted   []Junction `json:"omitted,omitempty"`
+	// Directory is set for an archive. It is a path within the volume.
+	Directory []byte `json:"directory_base64,omitempty"`
 }
 
 // Junctions returns the junctions of a backup. 0 means the newest.
@@ -180,9 +189,16 @@ func (r *Repository) Junctions(ctx context.Context, number uint64) (Junctions, e
 		return Junctions{}, err
 	}
 	found := Junctions{Location: r.location.Name, Backup: Backup{Number: m.Number, Summary: m.Summary}, Included: m.Junctions != ""}
+	found.Directory = r.header.directory()
 	if found.Included {
 		found.Junctions, err = r.readJunctions(ctx, m.Junctions)
+		return found, err
 	}
+	saved, err := r.readSettings(ctx, m)
+	if errors.Is(err, errDamaged) { // also if the backup has no settings; its files can be restored without them
+		return found, nil
+	}
+	found.Omitted = saved.Junctions
 	return found, err
 }
 
@@ -270,10 +286,11 @@ func (c *cursor) missedInner() error {
 
 // Include sets up the backups of an inner volume, unless that is done. Nobody has confirmed its
 // retention for this volume, so one that deletes existing backups waits for a grace period.
-// A standby is left out until it is promoted.
+// A standby is left out until it is promoted, and an excluded volume until its exclusion ends.
 // It fails with EEXIST while a recovery keeps the volume's job stopped.
 func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion) error {
-	if _, standby := FollowingJob(Statuses(v)); standby {
+	jobs := Statuses(v)
+	if _, standby := FollowingJob(jobs); standby || isExcluded(jobs, l.Name) {
 		return nil
 	}
 	j, _ := v.View().Job(volume.JobKey{Type: TypeBackup, Name: l.Name})
@@ -302,7 +319,7 @@ func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion
 	if req.Plain && !old.Repository.Encrypted {
 		keyName = NoKey
 	}
-	_, err := s.configure(ctx, v, l, when, keyName, func(r *Repository, spec *Spec) error {
+	_, err := s.configure(ctx, v, "", l, when, keyName, func(r *Repository, spec *Spec) error {
 		spec.Outer = req.Outer
 		return change(r, spec)
 	})

@@ -138,7 +138,7 @@ func TestInnerVolumeIsDown(t *testing.T) {
 	}
 }
 
-// TestCancelledInnerJobStartsAgain cancels only the inner job, before a scheduled backup of the outer volume.
+// TestCancelledInnerJobStartsAgain cancels the inner job without an exclusion, before a scheduled backup of the outer volume.
 func TestCancelledInnerJobStartsAgain(t *testing.T) {
 	n := newNest(t)
 	n.addJunction()
@@ -151,6 +151,48 @@ func TestCancelledInnerJobStartsAgain(t *testing.T) {
 		t.Fatalf("the inner job is %+v", s)
 	}
 	n.wantBackups(2, 2)
+}
+
+// TestExclusionHolds checks that neither the outer job nor the volume's own schedule backs up an excluded volume.
+func TestExclusionHolds(t *testing.T) {
+	n := newNest(t)
+	n.addJunction()
+	must(0, n.create(Now, 0))
+	n.wantBackups(1, 1)
+	must(Exclude(t.Context(), n.guest, OuterLocation(n.guest.status(TypeBackup), 2)))
+	n.ahead, n.guest.ahead = time.Hour, time.Hour
+	_ = n.guest.attempt(t.Context(), TypeBackup) // it cancels itself, and so cannot store its outcome
+	must(0, n.create(NowFull, 0))
+	n.guest.wantNumbers(1)
+	if s := n.guest.status(TypeBackup); !s.Ended() || s.Options.Every != 0 {
+		t.Fatalf("the inner job is %+v", s)
+	}
+	if listed := must(n.repo().Junctions(t.Context(), 0)).Junctions; len(listed) != 1 || !listed[0].Excluded {
+		t.Errorf("the backup has the junctions %+v", listed)
+	}
+	must(0, StopExcluded(t.Context(), n.guest, n.location.Name))
+	n.guest.wantNoSnapshots()
+
+	must(0, EndExclusions(t.Context(), n.guest, "vault:mai"))
+	must(0, n.create(Now, 0))
+	if !n.guest.status(TypeBackup).Ended() {
+		t.Fatal("another location has ended the exclusion")
+	}
+	must(0, EndExclusions(t.Context(), n.guest, n.location.Name))
+	must(0, n.create(Now, 0))
+	n.wantBackups(4, 2)
+	n.guest.restored(0).wantTree(n.guest.tree())
+}
+
+func TestOuterLocation(t *testing.T) {
+	for location, want := range map[string]string{
+		"/a/volumes/v-2": "/a", "/volumes/v-2": "/", "r:volumes/v-2": "r:", "r:a/volumes/u-1/volumes/v-2": "r:a/volumes/u-1",
+		"/a/volumes/v-3": "", "/a/myvolumes/v-2": "", "r:v-2": "", "/a/v-2": "",
+	} {
+		if got := OuterLocation(Status{Type: TypeBackup, Location: location}, 2); got != want {
+			t.Errorf("%s: got %q, want %q", location, got, want)
+		}
+	}
 }
 
 // TestInnerScheduleIsRestored makes only the inner job run less often, before a scheduled backup of the outer volume.

@@ -99,7 +99,7 @@ func TestThinning(t *testing.T) {
 			standby.followTo(3)
 		}
 	}
-	s.wantBackups(2, 4, 6, 7, 9, 11)
+	s.wantNumbers(2, 4, 6, 7, 9, 11)
 	for _, id := range must(s.repo().list(t.Context(), 0)) {
 		s.restored(id.Number).wantTree(trees[id.Number])
 	}
@@ -109,7 +109,7 @@ func TestThinning(t *testing.T) {
 	s.wantNoGarbage()
 }
 
-func (s *site) wantBackups(want ...uint64) {
+func (s *site) wantNumbers(want ...uint64) {
 	s.t.Helper()
 	var got []uint64
 	for _, id := range must(s.repo().list(s.t.Context(), 0)) {
@@ -135,7 +135,7 @@ func TestThinningPrefersCompleteBackups(t *testing.T) {
 	}
 	must(s.repo().Maintain(t.Context(), s, TypePrune, Options{Periods: period.Counts{Monthly: 1}}))
 	s.finishDespiteFailures(TypePrune)
-	s.wantBackups(2, 4, 5, 6)
+	s.wantNumbers(2, 4, 5, 6)
 	s.restored(2).wantTree(trees[2])
 	s.restored(4).wantTree(trees[4])
 }

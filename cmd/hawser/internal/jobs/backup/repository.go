@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,8 @@ type header struct {
 	Cluster bool `json:"cluster,omitempty"`
 	// OneOrder is the volume's, and decides with HashKey which cookies its names have.
 	OneOrder bool `json:"one_order,omitempty"`
+	// Directory is set if the backups are archives. It is the path of their directory within the volume, such as "/a/b".
+	Directory rawText `json:"directory,omitempty"`
 }
 
 // version returns what begins the stored header.
@@ -134,17 +137,17 @@ func (s Stores) Open(ctx context.Context, l Location) (*Repository, error) {
 }
 
 // openFor opens the repository of a volume, and creates it if there is none. See keyForNew for keyName.
-func (s Stores) openFor(ctx context.Context, l Location, v volume.View, keyName string) (*Repository, error) {
+func (s Stores) openFor(ctx context.Context, l Location, v volume.View, dir rawText, keyName string) (*Repository, error) {
 	if err := checkNoMirror(v); err != nil {
 		return nil, err
 	}
-	owner := header{OneOrder: v.OneOrder()}
+	owner := header{OneOrder: v.OneOrder(), Directory: dir}
 	owner.HashKey, owner.Created = v.Identity()
 	r, err := s.openOrCreate(ctx, l, owner, func() (cluster.KeyID, error) { return s.keyForNew(ctx, l, v, keyName) })
 	if err != nil {
 		return nil, err
 	}
-	return r, r.checkOwner(v)
+	return r, cmp.Or(r.checkOwner(v), r.checkDirectory(dir))
 }
 
 // openOrCreate opens a repository. If there is none, it creates one for an owner, with the key that newKey returns.
@@ -196,7 +199,7 @@ func (s Stores) CheckDestination(ctx context.Context, l Location, v *volume.View
 	case v == nil:
 		return r.ownerRefusal()
 	}
-	return r.checkOwner(*v)
+	return cmp.Or(r.checkOwner(*v), r.checkDirectory(""))
 }
 
 // reopen opens the repository that a job was created for.

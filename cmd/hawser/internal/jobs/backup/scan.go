@@ -25,6 +25,7 @@ type scanner struct {
 	from, to volume.View
 	diff     *volume.Diff // nil: from is empty
 	check    func() error // confirms that all earlier reads were valid
+	excerpt  *excerpt     // nil: all of the volume; otherwise diff is nil
 
 	wholeClasses bool // an inode's record has all of its class
 	everyInode   bool // unchanged inodes have their record too
@@ -86,6 +87,9 @@ func (s *scanner) differences(ctx context.Context, after position) iter.Seq2[*di
 }
 
 func (s *scanner) inodes(ctx context.Context, first cluster.Ino) (page []volume.Change, err error) {
+	if s.excerpt != nil {
+		return s.excerpt.page(s.to, first), nil
+	}
 	if s.everyInode {
 		return pairInodes(linkedInodes(s.from, first), linkedInodes(s.to, first)), nil
 	}
@@ -221,6 +225,9 @@ func nextEntry(r *treewalk.Reader[volume.Dirent]) volume.Dirent {
 }
 
 func (s *scanner) entries(c *volume.Change, cookie uint64, emit func(volume.Update) bool) bool {
+	if e, isAbove := s.excerpt.onlyEntry(c.To.Ino); isAbove {
+		return emit(volume.Update{Kind: volume.UpdateEntry, Pos: e.Cookie, Value: e.Name, Child: e.Ino})
+	}
 	from, to := treewalk.NewReader(s.from.ReadDir, c.From.Ino, cookie), treewalk.NewReader(s.to.ReadDir, c.To.Ino, cookie)
 	for old, e := nextEntry(from), nextEntry(to); ; {
 		if cookie = min(old.Cookie, e.Cookie); cookie == math.MaxUint64 {

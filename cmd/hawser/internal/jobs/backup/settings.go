@@ -123,6 +123,9 @@ func (t *task) currentSettings() (s settings, err error) {
 	}
 	s.Lifecycle = t.Host.Rules()
 	s.Exports, s.Above, err = t.Host.Exports()
+	if h := t.spec.Repository; h.Directory != "" {
+		s = s.archived(v, h)
+	}
 	return s, err
 }
 

@@ -23,6 +23,7 @@ const (
 	Incomplete State = "incomplete" // done, but without some file data
 	Cancelled  State = "cancelled"
 	Failed     State = "failed"
+	Excluded   State = "left out" // the only state of TypeExclusion
 )
 
 // Status describes a job. Volume and ID identify it.
@@ -32,6 +33,8 @@ type Status struct {
 	Type     string           `json:"type"`
 	Location string           `json:"location"`
 	Remote   cluster.RemoteID `json:"-"`
+	// Directory is set for an archive. It is a path within the volume.
+	Directory []byte `json:"directory_base64,omitempty"`
 	// Target is the path that an extraction restores to, and Staging that of its unfinished copy.
 	Target   string  `json:"target,omitempty"`
 	Staging  string  `json:"staging,omitempty"`
@@ -73,7 +76,7 @@ type Status struct {
 
 // Ended reports whether the job will not run again by itself.
 func (s *Status) Ended() bool {
-	return s.State == Done || s.State == Incomplete || s.State == Cancelled || s.State == Failed
+	return s.State == Done || s.State == Incomplete || s.State == Cancelled || s.State == Failed || s.State == Excluded
 }
 
 // Gaps returns what the last backup or restore lacks, or nil.
@@ -95,7 +98,7 @@ func (s *Status) GapProblem() string {
 // Statuses describes the jobs of a volume.
 func Statuses(v Volume) (list []Status) {
 	for _, j := range v.View().Jobs("") {
-		if slices.Contains(Types, j.Type) {
+		if slices.Contains(Types, j.Type) || j.Type == TypeExclusion {
 			list = append(list, describe(v, &j))
 		}
 	}
@@ -103,6 +106,9 @@ func Statuses(v Volume) (list []Status) {
 }
 
 func describe(v Volume, j *volume.Job) Status {
+	if j.Type == TypeExclusion {
+		return Status{Volume: v.Name(), ID: j.ID, Type: j.Type, Location: j.Name, State: Excluded}
+	}
 	spec, c, _ := decodeJob(j) // the job reports an error itself
 	p := j.Progress
 	s := Status{
@@ -116,6 +122,9 @@ func describe(v Volume, j *volume.Job) Status {
 	if spec.retentionAt(timeOf(v.ConfirmedTime())) != spec.Retention {
 		s.GraceUntil = spec.Grace.Until
 	}
+	if j.Type == TypeBackup {
+		s.Directory = spec.Repository.directory()
+	}
 	s.PlainOnRequest = spec.PlainOnRequest && !spec.Repository.Encrypted
 	s.LacksSettings = c.Last != nil && c.Last.Contents == nil || c.Pending != nil && c.Pending.Contents == nil
 	switch {
@@ -126,6 +135,9 @@ func describe(v Volume, j *volume.Job) Status {
 		s.Waiting = c.Last.Request < spec.Request || spec.Junctions && c.Included < spec.Request || s.Waiting && spec.Every == 0
 		if s.setLag(spec.Every); c.Pending == nil && !s.Waiting && s.Lag < spec.Every {
 			s.State = Scheduled
+		}
+		if s.Directory != nil { // an archive is not meant to be recent
+			s.Lag = 0
 		}
 	case j.Type == TypeExtract && c.Reached != nil:
 		s.Target, s.Last = spec.Extraction.Target, &Backup{Number: c.Reached.Number, Summary: c.Reached.Summary}

@@ -12,11 +12,13 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/vfs/tier"
@@ -71,7 +73,7 @@ func (svc *backupService) repository(ctx context.Context, location string) (*bac
 
 func (svc *backupService) wholeVolume(ctx context.Context, name string) (*member.Volume, error) {
 	if _, rest := splitVolume(name); rest != "" {
-		return nil, cluster.EINVAL.Errorf("%q is not a volume: a backup covers a whole volume, such as /main", name)
+		return nil, cluster.EINVAL.Errorf("%q is not a volume: name a whole volume, such as /main", name)
 	}
 	v, _, err := Lookup(ctx, svc.member, name)
 	return v, err
@@ -176,12 +178,15 @@ func optionChange(req api.CreateBackupRequest) func(*backup.Options) {
 	}
 }
 
-// CreateBackup creates or updates the job that backs up a volume to a location.
+// CreateBackup creates or updates the job that backs up a volume or a directory to a location.
 func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackupRequest) (job api.BackupJob, _ error) {
 	var requested backup.Options
 	change := optionChange(req)
 	change(&requested)
-	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
+	if req.Directory != nil {
+		req.Volume = req.Directory.Exact()
+	}
+	v, top, volumeErr := Lookup(ctx, svc.member, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
 	if err = cmp.Or(svc.checkOptions(requested), volumeErr, err); err != nil {
 		return job, err
@@ -192,10 +197,31 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 	} else if req.IfDue {
 		when = backup.OnSchedule
 	}
+	if _, dir := splitVolume(req.Volume); dir != "" {
+		if err := cmp.Or(backup.FeatureArchives.Check(svc.member.Level()), checkArchivable(req.Volume, &top)); err != nil {
+			return job, err
+		}
+		return svc.stores().Archive(ctx, v, "/"+dir, l, when, change)
+	}
+	if backup.OuterLocation(api.BackupJob{Type: backup.TypeBackup, Location: l.Name}, v.Info.ID) != "" {
+		if err := backup.EndExclusions(ctx, v, l.Name); err != nil {
+			return job, err
+		}
+	}
 	if req.SkipsGrace() {
 		return svc.stores().Create(ctx, v, l, when, change)
 	}
 	return svc.stores().CreateWithGrace(ctx, v, l, when, change)
+}
+
+func checkArchivable(name string, a *cluster.Attr) error {
+	switch {
+	case a.Type != cluster.TypeDirectory:
+		return cluster.ENOTDIR.Errorf("%s is neither a volume nor a directory", bytename.Path(name))
+	case len(name) > volume.MaxJobText:
+		return cluster.ENAMETOOLONG.Errorf("a path is limited to %d bytes", volume.MaxJobText)
+	}
+	return nil
 }
 
 // checkedRepository opens the repository of a request whose options and backup are valid.
@@ -323,7 +349,7 @@ func (svc *backupService) PreviewPromote(ctx context.Context, name string) ([]ap
 }
 
 // CancelBackup cancels the backup, verify and prune jobs of a location, and returns them. With
-// req.Forget it also deletes their records.
+// req.Forget it also deletes their records. If the location is that of an inner volume, the result also has its exclusion.
 func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackupRequest) ([]api.BackupJob, error) {
 	if l, err := svc.resolveLocation(ctx, req.Location); err == nil { // its remote may be gone
 		req.Location = l.Name
@@ -338,18 +364,27 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 	}
 	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
 		selected := j.Location == req.Location || req.Junctions && strings.HasPrefix(j.Location, backup.InnerLocations(req.Location))
-		return !selected || j.Volume == backup.WholeCluster || j.Type == backup.TypeRestore || j.Type != cmp.Or(req.Type, j.Type)
+		stays := j.Volume == backup.WholeCluster || j.Type == backup.TypeRestore || j.Type == backup.TypeExclusion
+		return !selected || stays || j.Type != cmp.Or(req.Type, j.Type)
 	})
 	if len(list)+len(ofCluster) == 0 {
 		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
 	}
 	// An outer job comes first, or it could start an inner one again.
 	slices.SortStableFunc(list, func(a, b api.BackupJob) int { return strings.Compare(a.Location, b.Location) })
+	var exclusions []api.BackupJob
+	var notHeld error
 	for _, j := range list {
 		v, err := svc.wholeVolume(ctx, j.Volume)
-		if err == nil {
-			err = backup.Cancel(ctx, v, j, req.Forget && j.Type != backup.TypeBackup)
+		if err != nil {
+			return nil, err
 		}
+		if outer := backup.OuterLocation(j, v.Info.ID); outer != "" && j.Location == req.Location {
+			var exclusion api.BackupJob
+			exclusion, notHeld = svc.exclude(ctx, v, outer)
+			exclusions = append(exclusions, exclusion)
+		}
+		err = backup.Cancel(ctx, v, j, req.Forget && j.Type != backup.TypeBackup)
 		if err == nil && req.Forget && j.Type == backup.TypeBackup {
 			err = svc.forgetBackupJob(ctx, v, j)
 		}
@@ -357,7 +392,10 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 			return nil, err
 		}
 	}
-	return append(ofCluster, list...), nil
+	if notHeld != nil {
+		return nil, fmt.Errorf("the job is stopped, but the backups that include its volume will start it again: %w", notHeld)
+	}
+	return slices.Concat(ofCluster, list, exclusions), nil
 }
 
 // forgetBackupJob deletes a cancelled job with its snapshots and its unfinished backup. It also
@@ -373,7 +411,7 @@ func (svc *backupService) forgetBackupJob(ctx context.Context, v *member.Volume,
 func addBackupStatus(s *api.Status, m *member.Node) {
 	for _, v := range liveVolumes(m) {
 		for _, j := range backup.Statuses(v) {
-			if j.State != backup.Done || j.Lag > 0 {
+			if j.State != backup.Done && j.State != backup.Excluded || j.Lag > 0 {
 				s.Backups = append(s.Backups, j)
 			}
 			if text := j.GapProblem(); text != "" {

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -32,6 +33,32 @@ func (svc *backupService) IncludeInBackup(ctx context.Context, req backup.Inclus
 		return cluster.ESTALE.Errorf("another volume has taken its name")
 	}
 	return svc.stores().Include(ctx, v, l, req)
+}
+
+// ExcludeVolume keeps a volume out of the backups at a location, or lets it in again.
+func (svc *backupService) ExcludeVolume(ctx context.Context, req api.ExclusionRequest) error {
+	v, volumeErr := svc.wholeVolume(ctx, req.Volume)
+	l, err := svc.resolveLocation(ctx, req.Location)
+	if err = cmp.Or(volumeErr, err); err != nil {
+		return err
+	}
+	if !req.Exclude {
+		return backup.EndExclusions(ctx, v, l.Name)
+	}
+	if slices.ContainsFunc(backup.Statuses(v), func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && j.Location == l.Name }) {
+		return cluster.EINVAL.Errorf("%q holds the backups of volume %s itself: stop them with `hawser backup cancel`", l.Name, v.Name())
+	}
+	if _, err := svc.exclude(ctx, v, l.Name); err != nil {
+		return err
+	}
+	return backup.StopExcluded(ctx, v, l.Name)
+}
+
+func (svc *backupService) exclude(ctx context.Context, v *member.Volume, outer string) (api.BackupJob, error) {
+	if err := backup.FeatureExclusions.Check(svc.member.Level()); err != nil {
+		return api.BackupJob{}, err
+	}
+	return backup.Exclude(ctx, v, outer)
 }
 
 // BackupJunctions returns the junctions that a backup includes. 0 means the newest.

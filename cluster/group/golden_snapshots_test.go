@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -42,7 +43,8 @@ func snapshotCommands() [][]byte {
 
 func describeSnapshots(m *fsm.Machine) string {
 	v := volume.View{Reader: m.Reader()}
-	text := describeVolume(m) + fmt.Sprintf("schedule %v, space %v, steps %v\n", v.SnapshotSchedule(), v.SnapshotSpace(), v.SnapshotSteps())
+	schedule := strings.Replace(fmt.Sprint(v.SnapshotSchedule()), " 0}", "}", 1) // the released sets have no monthly count
+	text := describeVolume(m) + fmt.Sprintf("schedule %v, space %v, steps %v\n", schedule, v.SnapshotSpace(), v.SnapshotSteps())
 	for _, s := range v.Snapshots() {
 		at, _ := v.At(s.ID)
 		text += fmt.Sprintf("snapshot %d %q: %v, created %d at index %d\n%s", s.ID, s.Name, s.Period, s.Created, s.Index, describeTree(at.View))

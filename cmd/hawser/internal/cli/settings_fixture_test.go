@@ -84,6 +84,9 @@ func (f settingField) leaves() (fields []settingField) {
 				continue
 			}
 			key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if f.key == "keep_periods" {
+				key = "keep_" + key
+			}
 			inner := settingField{path: f.path + "." + field.Name, name: field.Name, key: strings.TrimSuffix(key, "_ns"), value: value}
 			fields = append(fields, inner.leaves()...)
 		}
@@ -265,6 +268,9 @@ func (f *forest) readSetting(request any) []any {
 		return []any{v.SnapshotSchedule(), replyOf(f.t, c.Snapshots, req.Volume)}
 	case api.CreateBackupRequest:
 		return []any{f.storedBackupJob(r, req)}
+	case api.ExclusionRequest:
+		_, excluded := backup.FindExclusion(replyOf(f.t, c.BackupJobs, req.Volume), backup.InnerLocations(req.Location))
+		return []any{excluded}
 	}
 	f.t.Fatalf("readSetting lacks a case for %T", request)
 	return nil

@@ -115,6 +115,10 @@ func settingCases(t *testing.T, dir string) []settingCase {
 		filled("ScheduleSnapshots", api.ScheduleRequest{Volume: "main", Junctions: new(false)}, "snapshot schedule /main --junctions=false", "Junctions"),
 		filled("CreateBackup", api.CreateBackupRequest{Volume: "main", Location: "plain:main", Junctions: new(false)},
 			"backup create /main plain:main --junctions=false --no-wait", "Junctions"),
+		{
+			call: "ExcludeVolume", request: api.ExclusionRequest{Volume: "inner", Location: "plain:main", Exclude: true},
+			command: "backup create /main plain:main --exclude inner --no-wait",
+		},
 	}
 }
 
@@ -148,7 +152,7 @@ var notSettings = exemptions{
 	"It says how to carry out one request.": `api.Class.Convert api.RemoteRequest.NoCheck api.AddressRequest.Node api.AddressRequest.Force
 		api.LifecycleRule.Confirmed api.ExportRequest.DryRun api.Export.Line api.ScheduleRequest.AtLeast api.ScheduleRequest.Confirmed api.DirectoryRequest.Unshare
 		api.CreateBackupRequest.Full api.CreateBackupRequest.IfDue api.CreateBackupRequest.Confirmed backup.Spec.Unreachable`,
-	"It is another encoding of the path.": `api.exactPath.PathBytes`,
+	"It is another encoding of the path.": `api.exactPath.PathBytes api.CreateBackupRequest.Directory`,
 	"It reports usage, state or advice.": `api.Class.Conversion api.Class.Warning
 		api.Volume.Files api.Volume.Bytes api.Volume.State api.Volume.Until api.Volume.Warning
 		api.Quota.UsedBytes api.Quota.UsedFiles api.Quota.Counting api.Quota.State api.Quota.Covered api.Quota.Inherited api.Quota.GraceUntil
@@ -184,7 +188,7 @@ var notDumped = exemptions{
 }
 
 // notRestored has the calls whose settings the restore of a cluster omits.
-var notRestored = exemptions{"The destination belongs to the old cluster.": "CreateBackup CreateClusterBackup"}
+var notRestored = exemptions{"The destination belongs to the old cluster.": "CreateBackup CreateClusterBackup ExcludeVolume"}
 
 // notInDumps has the keys of a cluster file that no dump uses.
 var notInDumps = exemptions{
@@ -208,7 +212,7 @@ var otherChanges = exemptions{
 		PlanRestart RestartNode PowerDown MoveAddress Drain SpreadAddresses RecoverPool`,
 	"Tokens and attachments are neither dumped nor saved.": `CreateAPIToken RevokeAPIToken Attach Detach`,
 	"It changes or removes a setting that another call makes.": `RemoveAddress DeleteVolume UndeleteVolume MoveVolume RemoveJunction
-		RemoveQuota Unseal SetRemote RemoveRemote RemoveKey RemoveLifecycleRule CancelBackup ExcludeVolume`,
+		RemoveQuota Unseal SetRemote RemoveRemote RemoveKey RemoveLifecycleRule CancelBackup`,
 	"It is a step of another call.": `IndexParents IndexNames DiscardBackups MaintainBackups IncludeInBackup FenceKey`,
 	"It works on data or locks.": `RemoveTree UndoRemoval FreeRemoval CancelConversion Scrub BreakLocks BreakLock CloseFiles
 		CreateSnapshot DeleteSnapshot BeginRestore CancelRestore RollBack Warm CheckRemote VerifyBackups PruneBackups

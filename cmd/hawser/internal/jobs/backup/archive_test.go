@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/internal/period"
 )
 
 func (s *site) requestArchive(dir string) error {
@@ -135,4 +137,20 @@ func TestOldArchiveJobsAreForgotten(t *testing.T) {
 	}
 	archive(0)
 	s.wantNumbers(1, 2)
+}
+
+// TestGoldenSpecs reads and encodes again the specs of a job that keeps backups by period, and of an archive.
+func TestGoldenSpecs(t *testing.T) {
+	var specs []Spec
+	for line := range strings.FieldsSeq(string(must(os.ReadFile("../../../../../testdata/golden/v11/backup-specs.jsonl")))) {
+		spec, _, err := decodeJob(&volume.Job{Spec: []byte(line)})
+		must(0, err)
+		if got := string(marshal(spec)); got != line {
+			t.Errorf("got %s, want %s", got, line)
+		}
+		specs = append(specs, spec)
+	}
+	if specs[0].Periods != (period.Counts{Daily: 14, Monthly: 12}) || specs[1].Repository.Directory != "/a\xff" {
+		t.Errorf("got the specs %+v", specs)
+	}
 }

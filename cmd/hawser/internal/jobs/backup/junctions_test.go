@@ -175,7 +175,7 @@ func TestExclusionHolds(t *testing.T) {
 
 	must(0, EndExclusions(t.Context(), n.guest, "vault:mai"))
 	must(0, n.create(Now, 0))
-	if !n.guest.status(TypeBackup).Ended() {
+	if s := n.guest.status(TypeBackup); !s.Ended() {
 		t.Fatal("another location has ended the exclusion")
 	}
 	must(0, EndExclusions(t.Context(), n.guest, n.location.Name))

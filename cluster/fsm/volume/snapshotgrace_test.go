@@ -18,7 +18,7 @@ func TestSnapshotGrace(t *testing.T) {
 	runAnHourLater := func(want int) {
 		t.Helper()
 		e.now += hour
-		e.must("", RunSnapshotSchedule{Period: Hourly})
+		e.must("", RunSnapshotSchedule{Period: period.Hourly})
 		if got := len(e.view.Snapshots()); got != want {
 			t.Fatalf("got %d snapshots, want %d", got, want)
 		}

@@ -50,7 +50,7 @@ raft:
   compare_every: 1h
 # data disks
 store:
-  # size of a segment file (16MiB to 4GiB)
+  # size of the segment files of a new disk; a disk with room for fewer than eight gets smaller ones (16MiB to 4GiB)
   segment_size: 256MiB
   # space kept free on each disk so that deletion always works; not counted as capacity (16MiB to 1TiB)
   reserve: 1GiB

@@ -38,7 +38,8 @@ type Options struct {
 	// UUID is given to a new store. It must be random and unique. If it is zero, one is
 	// generated.
 	UUID [16]byte
-	// SegmentSize is the segment size of a new store, in bytes. It must be a multiple of Align.
+	// SegmentSize is the segment size of a new store, in bytes. It must be a multiple of Align. A small disk
+	// gets smaller segments.
 	SegmentSize int64
 	// Capacity limits the store's size in bytes, for stores that share a disk. If it is 0, only
 	// the file system limits it.

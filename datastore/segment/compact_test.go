@@ -168,8 +168,20 @@ func TestDamagedBlobIsNotMoved(t *testing.T) {
 // With room, it must move its blob, on each kind of file system.
 func TestCompactionLeavesLastSpace(t *testing.T) {
 	both(t, func(t *testing.T, open func(...func(*Options)) *Store) {
-		s := open(largeSegments, func(o *Options) { o.Capacity = 2 << 20 })
-		scatter(t, s, 0)
+		s := open(largeSegments)
+		mustPut(t, s, 0)
+		for n := range 2 { // the second begins a segment, and leaves the first nearly empty
+			if err := putZeros(s, 1+n, s.segSize*3/4); err != nil {
+				t.Fatal(err)
+			}
+		}
+		mustDelete(t, s, 1, 2)
+		mustReclaim(t, s)
+		mustClose(t, s)
+		s = open(func(o *Options) { o.Capacity = 9 << 17 })
+		if err := s.Prepare(); err != nil {
+			t.Fatal(err)
+		}
 		mustCompact(t, s, 0)
 		mustClose(t, s)
 		s = open()

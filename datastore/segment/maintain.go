@@ -370,6 +370,7 @@ func (s *Store) forget(w *reclaim) error {
 		s.account(r.no, func(g *seg) {
 			g.dead -= r.dead
 			g.tombs -= r.tombs
+			g.holes += r.dead + r.tombs
 			s.unstamped[g.no] = true
 		})
 		if r.whole {

@@ -410,6 +410,7 @@ func (s *Store) arrange(nos []uint32) {
 			g.sealed = g.sealed || successorMissing
 			if !g.sealed {
 				s.active = g
+				g.holes = g.end - Align - g.live - g.dead - g.tombs
 			}
 		case s.next == nil:
 			s.next = g

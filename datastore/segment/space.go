@@ -20,6 +20,9 @@ const (
 	maxFree    = 4 // free segments that are kept
 	// A full segment is sparse if its blobs take at most one part in sparseRatio.
 	sparseRatio = 32
+	// A new store has room for minSegments, unless they would be smaller than minFittedSegment bytes.
+	minSegments      = 8
+	minFittedSegment = 16 << 20
 )
 
 func fileName(prefix string, no uint32) string { return fmt.Sprintf("%s%08x", prefix, no) }
@@ -168,6 +171,14 @@ func (s *Store) disk() (capacity, avail uint64) {
 	return capacity, avail
 }
 
+// newSegmentSize returns the segment size of a new store. Freed space can be used again only in whole segments,
+// so a disk with one or two of them would stay full after most deletions.
+func (s *Store) newSegmentSize() int64 {
+	capacity, _ := s.disk()
+	fitted := int64(capacity/minSegments) / minFittedSegment * minFittedSegment
+	return min(s.opts.SegmentSize, max(fitted, minFittedSegment))
+}
+
 // freeSpace returns how many bytes are available for new segments.
 func (s *Store) freeSpace() uint64 {
 	capacity, avail := s.disk()
@@ -187,10 +198,10 @@ func (s *Store) allocated() uint64 {
 	return uint64(s.segBytes + int64(len(s.free))*s.segSize)
 }
 
-// footprint returns how many bytes of the disk a segment takes, without the unused end of a full one.
+// footprint returns how many bytes of the disk a segment takes, without its holes and the unused end of a full one.
 func (s *Store) footprint(g *seg) int64 {
 	if !g.sealed {
-		return s.segSize
+		return s.segSize - g.holes
 	}
 	return Align + g.live + g.dead + g.tombs
 }

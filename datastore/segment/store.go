@@ -120,6 +120,7 @@ type seg struct {
 	live   int64 // bytes of blobs
 	dead   int64 // bytes of holes that are not punched yet
 	tombs  int64 // bytes of tombstones that are still needed
+	holes  int64 // bytes before end that are reclaimed; valid unless sealed
 	forced bool  // beyond the store's capacity, for tombstones only
 
 	immovable int64 // the value of live when compaction last gave up
@@ -262,7 +263,7 @@ func (s *Store) openSuper() error {
 		if o := s.opts.SegmentSize; !validSegmentSize(o) {
 			return fmt.Errorf("segment size %d: must be a multiple of %d, and 32 KiB to 1 TiB", o, Align)
 		}
-		sb = super{uuid: s.opts.UUID, segmentSize: s.opts.SegmentSize}
+		sb = super{uuid: s.opts.UUID, segmentSize: s.newSegmentSize()}
 		if sb.uuid == ([16]byte{}) {
 			rand.Read(sb.uuid[:])
 		}

@@ -49,3 +49,38 @@ func TestRoomPredictsReclaim(t *testing.T) {
 		}
 	})
 }
+
+// TestSmallDiskRegainsSpace fills and empties a store that has less room than two segments, also across a restart.
+func TestSmallDiskRegainsSpace(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		fs := vfs.NewMem()
+		small := func(o *Options) { o.Capacity = testSegment * 3 / 2 }
+		s := open(t, fs, small)
+		defer func() { mustClose(t, s) }()
+		for round := range 4 {
+			mustPut(t, s, round)
+			if err := putZeros(s, 100+round, testSegment*5/8); err != nil {
+				t.Fatalf("round %d: %v", round, err)
+			}
+			mustDelete(t, s, round, 100+round)
+			mustReclaim(t, s)
+			if round%2 == 1 {
+				mustClose(t, s)
+				s = open(t, fs, small)
+			}
+			if free := s.Usage().Free; free < testSegment-4*Align {
+				t.Fatalf("round %d: the empty store has only %d free bytes", round, free)
+			}
+		}
+	})
+}
+
+func TestNewDiskHasSeveralSegments(t *testing.T) {
+	for capacity, want := range map[uint64]int64{40 << 20: 16 << 20, 260 << 20: 32 << 20, 2 << 30: DefaultSegmentSize} {
+		s := open(t, vfs.NewMem(), func(o *Options) { o.Capacity, o.SegmentSize = capacity, DefaultSegmentSize })
+		if got := int64(s.Room().Segment); got != want {
+			t.Errorf("a capacity of %d gives segments of %d bytes, want %d", capacity, got, want)
+		}
+		mustClose(t, s)
+	}
+}

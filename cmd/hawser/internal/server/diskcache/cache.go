@@ -4,7 +4,8 @@
 // # Invariants
 //
 // The cache returns a block only if its checksum matches (files.read). That checksum also covers
-// the cluster id, the last recovery, the blob and the offset (checksums).
+// the cluster id, the last recovery, the blob and the offset (checksums). No block outlasts a restore of the
+// node to a time before the block was written (history.go).
 package diskcache
 
 import (
@@ -40,8 +41,9 @@ const (
 // Config configures a Cache. All fields are required.
 type Config struct {
 	Dir         string
-	Size        int64 // bytes on disk
-	IndexMemory int64 // bytes
+	NodeDir     string // holds the node's replicas
+	Size        int64  // bytes on disk
+	IndexMemory int64  // bytes
 	Faults      *problem.Faults
 	Logger      *slog.Logger
 }
@@ -95,7 +97,7 @@ func New(cfg Config) *Cache {
 
 // Start opens the directory in the background and deletes the data of other clusters.
 // clusterID must change whenever blob ids may be reused. Only the first call has an effect.
-func (c *Cache) Start(clusterID string) { c.start(newFiles(c.cfg.Dir, clusterID)) }
+func (c *Cache) Start(clusterID string) { c.start(newFiles(c.cfg, clusterID)) }
 
 func (c *Cache) start(s storage) {
 	c.started.Do(func() {

@@ -59,8 +59,11 @@ func (d *faultyDisk) write(r cacheindex.Range, p []byte) error {
 func (d *faultyDisk) nearlyFull() bool { return d.full.Load() }
 
 func open(t *testing.T, dir, clusterID string, blobs int64) rig {
-	c := New(Config{Dir: dir, Size: blobs * blobCost, IndexMemory: 200 * entryMemory, Faults: &problem.Faults{}, Logger: slog.New(slog.DiscardHandler)})
-	r := rig{c, t, &faultyDisk{files: newFiles(dir, clusterID)}}
+	c := New(Config{
+		Dir: dir, NodeDir: dir, Size: blobs * blobCost, IndexMemory: 200 * entryMemory,
+		Faults: &problem.Faults{}, Logger: slog.New(slog.DiscardHandler),
+	})
+	r := rig{c, t, &faultyDisk{files: newFiles(c.cfg, clusterID)}}
 	c.start(r.disk)
 	t.Cleanup(c.Close)
 	synctest.Wait()
@@ -163,10 +166,59 @@ func TestRestart(t *testing.T) {
 	})
 }
 
+// copyOf returns a copy of a directory that keeps the files' modes.
+func copyOf(t *testing.T, dir string) string {
+	t.Helper()
+	to := t.TempDir()
+	must(t, os.CopyFS(to, os.DirFS(dir)))
+	paths, _ := filepath.Glob(to + "/*/*/*")
+	for _, path := range paths {
+		info, err := os.Stat(dir + path[len(to):])
+		must(t, err)
+		must(t, os.Chmod(path, info.Mode()))
+	}
+	return to
+}
+
+// TestRestoredNode combines the cache of each moment, as a crash would leave it, with the node's directory of that moment
+// or of an earlier one. The cache must serve no blob that it got after the node's moment, because its id may be reused.
+func TestRestoredNode(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		r := open(t, dir, "a", 10)
+		moments := []string{copyOf(t, dir)}
+		for blob := range 3 {
+			r.hit(blob)
+			moments = append(moments, copyOf(t, dir))
+			synctest.Sleep(confirmEvery)
+			moments = append(moments, copyOf(t, dir))
+		}
+		for cache := range moments {
+			// A node that is two moments ahead has crashed between the writes of a confirmation.
+			for node := range min(cache+3, len(moments)) {
+				dir := copyOf(t, moments[cache])
+				previous, latest, err := readHistory(moments[node])
+				must(t, errors.Join(err, writeHistory(dir, previous, latest)))
+				kept := cache / 2 // the confirmed blobs
+				if node/2 < kept {
+					kept = 0
+				}
+				r := open(t, dir, "a", 10)
+				r.want(kept, 0)
+				r.wantHits(3, kept)
+				r.Close()
+				r = open(t, dir, "a", 10)
+				r.wantHits(3, 3)
+				r.Close()
+			}
+		}
+	})
+}
+
 func TestDamageIsAMiss(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		r := open(t, dir, "a", 10)
 		r.wantHits(6, 0)
+		synctest.Sleep(confirmEvery) // the files become writable
 		p, err := os.ReadFile(r.file(0))
 		must(t, err)
 		must(t, os.WriteFile(r.file(1), p, 0o600))

@@ -42,6 +42,9 @@ type storage interface {
 	// read fills dst with whole blocks of r, from offset off of the blob.
 	read(r cacheindex.Range, off uint32, dst []byte) error
 	write(r cacheindex.Range, p []byte) error
+	// unconfirmed counts the ranges that were written since the last confirm, and that open would not list.
+	unconfirmed() int
+	confirm() error
 	pin(r cacheindex.Range, until time.Time) error
 	remove(r cacheindex.Range) error
 	nearlyFull() bool
@@ -49,17 +52,20 @@ type storage interface {
 
 // files stores each range as BUCKET/OWNER-GROUP-BLOB-START-END.blk: its bytes, then a
 // little-endian CRC32C per block. A checksum also covers the file's name and the block's
-// position, so nothing needs syncing: a torn or misplaced block is a miss.
+// position, so no range needs syncing: a torn or misplaced block is a miss.
 // A modification time in the future is the end of a pin.
 type files struct {
-	root  string
-	owner uint64 // hash of the format version and the cluster's identity
-	lock  *os.File
+	root, nodeDir string
+	clusterID     string
+	owner         uint64 // hash of the format version, the cluster's identity and the lineage
+	lock          *os.File
+
+	history
+	provisional []string // paths; see history.go
 }
 
-func newFiles(dir, clusterID string) *files {
-	sum := sha256.Sum256([]byte("1:" + clusterID))
-	return &files{root: filepath.Join(dir, Subdir), owner: binary.BigEndian.Uint64(sum[:])}
+func newFiles(cfg Config, clusterID string) *files {
+	return &files{root: filepath.Join(cfg.Dir, Subdir), nodeDir: cfg.NodeDir, clusterID: clusterID}
 }
 
 func (s *files) bucket(i uint64) string { return filepath.Join(s.root, fmt.Sprintf("%02x", i%buckets)) }
@@ -101,6 +107,13 @@ func (s *files) open(found func(cacheindex.Range, time.Time) bool) (err error) {
 	if err := unix.Flock(int(s.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return fmt.Errorf("cannot lock %s (%w): give each node its own cache.disk", s.root, err)
 	}
+	if s.owner == 0 { // after a failed open, reads may already use the owner
+		if s.history, err = loadHistory(s.root, s.nodeDir); err != nil {
+			return err
+		}
+		sum := sha256.Sum256([]byte("1:" + s.clusterID + s.lineage))
+		s.owner = binary.BigEndian.Uint64(sum[:])
+	}
 	for i := range uint64(buckets) {
 		entries, err := os.ReadDir(s.bucket(i))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -112,7 +125,8 @@ func (s *files) open(found func(cacheindex.Range, time.Time) bool) (err error) {
 			}
 			path := filepath.Join(s.bucket(i), e.Name())
 			r, ok := s.parse(path)
-			if info, err := e.Info(); !ok || err != nil || info.Size() != int64(fileSize(r)) {
+			info, err := e.Info()
+			if !ok || err != nil || info.Size() != int64(fileSize(r)) || info.Mode() != confirmedMode {
 				_ = os.Remove(path) // it is never read; the next start retries
 			} else if !found(r, info.ModTime()) {
 				return nil
@@ -156,18 +170,19 @@ func (s *files) read(r cacheindex.Range, off uint32, dst []byte) error {
 func (s *files) write(r cacheindex.Range, p []byte) error {
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_TRUNC | unix.O_NOFOLLOW
 	path := s.path(r)
-	f, err := os.OpenFile(path, flags, 0o600)
+	f, err := os.OpenFile(path, flags, provisionalMode)
 	if errors.Is(err, fs.ErrNotExist) {
 		for _, dir := range []string{s.root, filepath.Dir(path)} {
 			if err := mkdir(dir); err != nil {
 				return err
 			}
 		}
-		f, err = os.OpenFile(path, flags, 0o600)
+		f, err = os.OpenFile(path, flags, provisionalMode)
 	}
 	if err != nil {
 		return err
 	}
+	s.provisional = append(s.provisional, path)
 	if _, err = f.Write(p); err == nil {
 		_, err = f.Write(checksums(path, r.Off, p))
 	}

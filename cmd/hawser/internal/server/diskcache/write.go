@@ -2,6 +2,7 @@ package diskcache
 
 import (
 	"errors"
+	"io/fs"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/cacheindex"
@@ -26,10 +27,20 @@ func (c *Cache) run() {
 		}
 	}
 	defer c.store.close()
+	defer c.confirm()
+	var confirmation <-chan time.Time
 	for c.ctx.Err() == nil {
 		select {
 		case job := <-c.jobs:
 			job()
+			if n := c.store.unconfirmed(); n >= maxProvisional {
+				c.confirm()
+			} else if n > 0 && confirmation == nil {
+				confirmation = time.After(confirmEvery)
+			}
+		case <-confirmation:
+			c.confirm()
+			confirmation = nil
 		case <-c.resized:
 			c.update(func() {
 				c.index.SetLimit(c.sizes.Load().disk)
@@ -38,6 +49,21 @@ func (c *Cache) run() {
 		case <-c.ctx.Done():
 		}
 	}
+}
+
+// confirm makes the new files outlast a restart. Until then, they are as readable as the others.
+func (c *Cache) confirm() {
+	if c.store.unconfirmed() == 0 {
+		return
+	}
+	err := c.store.confirm()
+	if errors.Is(err, fs.ErrNotExist) {
+		return // someone has deleted the cache's directory
+	}
+	if err != nil {
+		c.errors.Add(1)
+	}
+	c.report("save", err)
 }
 
 // update changes the index, then removes the files of the entries that left it.

@@ -15,7 +15,8 @@ import (
 func (n *Node) startCaches() *warm.Service {
 	if c := n.conf.Cache; c.Disk != "" {
 		n.ssd = diskcache.New(diskcache.Config{
-			Dir: c.Disk, Size: int64(c.DiskSize), IndexMemory: int64(c.DiskIndex), Faults: &n.faults, Logger: n.log,
+			Dir: c.Disk, NodeDir: n.conf.Node.Data, Size: int64(c.DiskSize), IndexMemory: int64(c.DiskIndex),
+			Faults: &n.faults, Logger: n.log,
 		})
 	}
 	n.homes = home.New(home.Config{Self: n.member.Self(), Members: n.data.Homes, Call: n.data.CallHome, Logger: n.log})

@@ -3,6 +3,7 @@ package xattr
 
 import (
 	"errors"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -16,6 +17,15 @@ const (
 	POSIXDefault = "system.posix_acl_default"
 	NFS4ACL      = "system.nfs4_acl"
 )
+
+// SELinux holds a file's label.
+const SELinux = "security.selinux"
+
+// Names returns the names that a call of the family listxattr lists.
+func Names(list func([]byte) (int, error)) ([]string, error) {
+	text, err := Fetch(list)
+	return strings.FieldsFunc(string(text), func(r rune) bool { return r == 0 }), err
+}
 
 // Fetch calls read for the size of a value, and then for the value. An attribute that is absent or
 // unsupported is nil.

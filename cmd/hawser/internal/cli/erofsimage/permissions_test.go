@@ -78,3 +78,17 @@ func TestImageNeverWidensAccess(t *testing.T) {
 		t.Errorf("the notes are %+v, want %d files with an ACL", r.Notes, len(cases))
 	}
 }
+
+func TestDroppedXattrsAreCounted(t *testing.T) {
+	o := Options{Source: t.TempDir(), Dest: t.TempDir(), ImageSize: 1 << 20, Jobs: 1}
+	writeFile(t, o.Source+"/plain", "data")
+	writeFile(t, o.Source+"/tagged", "data")
+	err := unix.Setxattr(o.Source+"/tagged", "user.origin", []byte("camera"), 0)
+	if errors.Is(err, unix.ENOTSUP) {
+		t.Skip("the temporary directory has no extended attributes")
+	}
+	must(t, err)
+	if r := pack(t, o); !slices.Contains(r.Notes, shardset.Count{Reason: noteXattrs, Count: 1, Example: "tagged"}) {
+		t.Errorf("the notes are %+v, want one file with extended attributes", r.Notes)
+	}
+}

@@ -8,9 +8,14 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/xattr"
 )
 
 // minReportedHoles is the difference, in bytes, between a file's size and its allocated space from
@@ -63,6 +68,9 @@ func (s *scanner) visit(ctx context.Context, rel string) error {
 	if err := s.replaceACL(&e); err != nil {
 		return err
 	}
+	if err := s.noteXattrs(rel); err != nil {
+		return err
+	}
 	s.dest.Include(path.Join(s.Source, rel), info, e.Withheld)
 	return s.sorter.Add(e, len(e.Path)+len(e.Target))
 }
@@ -84,6 +92,28 @@ func (s *scanner) replaceACL(e *entry) error {
 		s.LostACL(e.Path, e.Attrs.Mode.Perm()&^bits)
 	}
 	return err
+}
+
+// The reasons under which entries with extended attributes are counted.
+const (
+	noteLabel  = "has an SELinux label, stored without it"
+	noteXattrs = "has extended attributes, stored without them"
+)
+
+// noteXattrs reports an entry's extended attributes. Those of the system namespace hold ACLs, which replaceACL reports.
+func (s *scanner) noteXattrs(rel string) error {
+	name := s.Source + "/" + rel
+	names, err := xattr.Names(func(p []byte) (int, error) { return unix.Llistxattr(name, p) })
+	if err != nil {
+		return &os.PathError{Op: "list the extended attributes of", Path: name, Err: err}
+	}
+	if slices.Contains(names, xattr.SELinux) {
+		s.notes.Add(rel, noteLabel)
+	}
+	if slices.ContainsFunc(names, func(n string) bool { return n != xattr.SELinux && !strings.HasPrefix(n, "system.") }) {
+		s.notes.Add(rel, noteXattrs)
+	}
+	return nil
 }
 
 func (s *scanner) list(ctx context.Context, dir string) error {

@@ -81,6 +81,8 @@ type localFile struct {
 	tree  *localTree
 	file  *os.File
 	entry Entry
+
+	inherited, own traits // of its directory, and its own if it is a directory
 }
 
 func (o Opener) openLocal(ctx context.Context, dir string) (*Tree, error) {
@@ -127,6 +129,7 @@ func (o Opener) openWithin(allowed, rel string) (*Tree, error) {
 	var st unix.Statx_t
 	var fs unix.Statfs_t
 	if err := f.control(func(fd int) error {
+		f.loadTraits(fd)
 		return errors.Join(unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st), unix.Fstatfs(fd, &fs))
 	}); err != nil {
 		return nil, errors.Join(err, file.Close())
@@ -263,7 +266,7 @@ func (f *localFile) Open(ctx context.Context, e *Entry) (File, error) {
 	if err := checkName(e.Name); err != nil {
 		return nil, err
 	}
-	opened := &localFile{tree: f.tree, entry: *e}
+	opened := &localFile{tree: f.tree, entry: *e, inherited: f.own}
 	flags := unix.O_PATH
 	if hasData(e.Type) {
 		flags = unix.O_RDONLY | unix.O_NONBLOCK | unix.O_NOCTTY
@@ -288,6 +291,9 @@ func (f *localFile) Open(ctx context.Context, e *Entry) (File, error) {
 		if err != nil {
 			_ = unix.Close(fd) // nothing was written
 			return nil, err
+		}
+		if opened.entry.Type == cluster.TypeDirectory {
+			opened.loadTraits(fd)
 		}
 		opened.file = os.NewFile(uintptr(fd), name)
 		return opened, nil

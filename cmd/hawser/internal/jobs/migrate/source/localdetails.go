@@ -15,12 +15,8 @@ import (
 	"github.com/hawserfs/hawser/internal/acl"
 )
 
-// siteXattrs describe where a file is stored, how the host labels it, or how its ACL is
-// inherited. Nearly every file has them, so a report would hide the real losses.
-var siteXattrs = []string{
-	"security.selinux", "system.nfs4_dacl", "system.nfs4_sacl", "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT",
-	"lustre.lov", "trusted.lov", "trusted.lmv", "trusted.dmv", "trusted.lma", "trusted.link", "trusted.som", "trusted.hsm", "trusted.version",
-}
+// aclXattrs hold the ACL that readACL translates. XFS shows it under a second name.
+var aclXattrs = []string{xattr.POSIXAccess, xattr.POSIXDefault, xattr.NFS4ACL, "trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT"}
 
 // fileFlags lists the flags of chattr and fsverity that affect how a file can be used. A volume has none.
 var fileFlags = []struct {
@@ -76,13 +72,12 @@ func (x xattrs) get(name string) ([]byte, error) {
 }
 
 func (x xattrs) names() ([]string, error) {
-	list, err := xattr.Fetch(func(p []byte) (int, error) {
+	return xattr.Names(func(p []byte) (int, error) {
 		if x.pathOnly {
 			return unix.Listxattr(x.path(), p)
 		}
 		return unix.Flistxattr(x.fd, p)
 	})
-	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 }), err
 }
 
 func (f *localFile) Details(ctx context.Context) (Details, error) {
@@ -100,6 +95,9 @@ func (f *localFile) Details(ctx context.Context) (Details, error) {
 		if err == nil {
 			d.noteFlags(f.entry.Flags)
 			err = readXattrs(x, names, &d)
+		}
+		if err == nil {
+			err = f.noteTraits(x, names, &d)
 		}
 		if err != nil {
 			return d, err
@@ -151,7 +149,7 @@ func readXattrs(x xattrs, names []string, d *Details) error {
 				return err
 			}
 			d.addXattr(short, value)
-		case slices.Contains(siteXattrs, name), name == xattr.POSIXAccess, name == xattr.POSIXDefault, name == xattr.NFS4ACL:
+		case slices.Contains(aclXattrs, name), isSiteXattr(name), name == xattr.SELinux:
 		case strings.HasPrefix(name, "system.") && strings.Contains(name, "acl") && d.Attr.Type != cluster.TypeSymlink:
 			d.restrict(fmt.Sprintf("the ACL in %q has an unknown format", name))
 		default:

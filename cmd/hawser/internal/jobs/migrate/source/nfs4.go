@@ -30,6 +30,7 @@ type nfs4 struct {
 	fsid         [2]uint64
 	maxRead      int
 	acls, xattrs bool
+	labels       bool
 	noOpenattr   atomic.Bool  // the server has refused OPENATTR as unsupported
 	created      cluster.Time // of the root, or 0
 	volatile     bool         // its handles can expire
@@ -55,6 +56,7 @@ func (p *nfs4) root(ctx context.Context, export string) (_ Entry, showsACLs bool
 	a, err := p.client.Getattr(ctx, handle, wanted...)
 	p.fsid, p.maxRead, p.xattrs = [2]uint64{a.FSIDMajor, a.FSIDMinor}, readLimit(a.MaxRead), a.XattrSupport
 	p.acls = slices.Contains(a.Supported, proto.AttrACL) && a.ACLSupport != 0
+	p.labels = slices.Contains(a.Supported, proto.AttrSecLabel)
 	p.noteOrigin(&a)
 	a.Handle = handle
 	return p.entry(ctx, "", &a), p.acls, explainReferral(err)
@@ -113,6 +115,9 @@ func (p *nfs4) details(ctx context.Context, e *Entry) (d Details, err error) {
 	if d = newDetails(e); e.Type == cluster.TypeSymlink {
 		d.Target, err = p.client.Readlink(ctx, e.Handle)
 		return d, err
+	}
+	if e.Name == "" && p.labels {
+		d.lose("the server has security labels, such as those of SELinux, which are kept neither here nor below")
 	}
 	if err = p.readPermissions(ctx, e, &d); err == nil && p.xattrs && hasData(e.Type) {
 		err = p.readXattrs(ctx, e, &d)

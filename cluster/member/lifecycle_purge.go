@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/fsync"
 	"github.com/hawserfs/hawser/internal/mutation"
@@ -37,12 +38,15 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) (failures error) {
 // featureKeptLocks needs front-ends that let a host unlock in a deleted volume.
 var featureKeptLocks = fsm.Feature{Name: "NFSv3 locks in deleted volumes", Level: cluster.Level11}
 
+func (v *Volume) keepsHostLocks() bool {
+	return featureKeptLocks.Check(v.cluster.Level()) == nil && mutation.DeletionKeepsLocks.Holds()
+}
+
 // clientToRelease returns a client whose state a deleted volume must drop. NFSv4 clients cannot release
 // their state there, and learn of its loss. An NFSv3 host would not, so it keeps its locks; see vfs.Deleted.
 func (v *Volume) clientToRelease() (client uint64, ok bool) {
-	keepsHosts := featureKeptLocks.Check(v.cluster.Level()) == nil && mutation.DeletionKeepsLocks.Holds()
 	client, ok = v.View().AnyClient()
-	if ok && keepsHosts && cluster.IsNLMClient(client) {
+	if ok && v.keepsHostLocks() && cluster.IsNLMClient(client) {
 		return v.View().NextClient(cluster.LastNLMClient + 1)
 	}
 	return client, ok
@@ -59,11 +63,33 @@ func (vl *volumeLifecycle) releaseDeleted(v *Volume) error {
 			if !ok {
 				return nil
 			}
+			if client == volume.NoteClient {
+				if err := v.restoreHostLocks(ctx); err != nil {
+					return err
+				}
+			}
 			if err := v.releaseClients(ctx, []uint64{client}); err != nil {
 				return err
 			}
 		}
 	})
+}
+
+// restoreHostLocks gives NFSv3 hosts the locks back that a recovery has dropped, because nobody can reclaim a lock in
+// a deleted volume. A lock that its host has released since the recovered state then stays until an administrator breaks it.
+func (v *Volume) restoreHostLocks(ctx context.Context) error {
+	if !v.keepsHostLocks() {
+		return nil
+	}
+	for _, lock := range v.View().HostLocksToRestore() {
+		// A refusal leaves the range to a lock that was reclaimed before the deletion, or concerns a file that is gone.
+		err := v.Commit(ctx, lock)
+		refused := errors.Is(err, cluster.ELOCKED) || errors.Is(err, cluster.EDELEG) || errors.Is(err, cluster.ESTALE)
+		if err != nil && !refused {
+			return err
+		}
+	}
+	return nil
 }
 
 // removePurged closes a purged volume's group and deletes the local replica. It first makes the

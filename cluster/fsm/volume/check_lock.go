@@ -33,7 +33,7 @@ func (c *checker) checkLocks() {
 		if _, ok := c.Get(nil, appendHolderKey(nil, &l)); !ok {
 			c.inodef(ino, "the lock [%d, %d] of %x is not in the index", l.Start, l.End, l.Owner)
 		}
-		if _, known := c.writers[l.Writer]; !known {
+		if _, known := c.writers[l.Writer]; !known && l.Writer != 0 {
 			c.inodef(ino, "the lock [%d, %d] of %x is held through writer %d, which is missing", l.Start, l.End, l.Owner, l.Writer)
 		}
 		l.Wire = nil

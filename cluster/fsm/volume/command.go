@@ -296,7 +296,7 @@ type LockResult struct {
 type LockInfo struct {
 	Ino        cluster.Ino
 	Owner      LockOwner
-	Writer     cluster.WriterID // the front-end through which it was taken
+	Writer     cluster.WriterID // the front-end through which it was taken, or 0 if it was restored from a note
 	Client     uint64
 	Wire       []byte
 	Start, End uint64 // inclusive

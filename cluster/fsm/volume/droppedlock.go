@@ -51,6 +51,18 @@ func (v View) DroppedLocks(yield func(*LockInfo) bool) {
 	})
 }
 
+// HostLocksToRestore returns the commands that take the locks of NFSv3 hosts again whose notes are not contested.
+func (v View) HostLocksToRestore() (locks []Lock) {
+	v.ClientStates(NoteClient, func(ino cluster.Ino, s *State) bool {
+		l, contested := ParseNote(slices.Clone(s.Owner), s.Digest)
+		if !contested && cluster.IsNLMClient(l.Client) {
+			locks = append(locks, Lock{Ino: ino, Owner: l.Owner, Client: l.Client, Wire: l.Wire, Start: l.Start, End: l.End, Exclusive: l.Exclusive})
+		}
+		return true
+	})
+	return locks
+}
+
 // LocksWithNotes yields each lock with the note that a recovery would leave for it.
 func (v View) LocksWithNotes(yield func(*LockInfo, State) bool) {
 	earlier := map[cluster.Ino][]*LockInfo{}

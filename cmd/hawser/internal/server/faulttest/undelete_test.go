@@ -51,3 +51,45 @@ func TestUndeleteKeepsLocks(t *testing.T) {
 		})
 	}
 }
+
+// TestUndeleteKeepsRecoveredLocks recovers a volume while it is deleted, or just before, so that an NFSv3 host cannot
+// reclaim its lock. No other host may get that lock after the volume is undeleted, until the holder releases it.
+func TestUndeleteKeepsRecoveredLocks(t *testing.T) {
+	for _, first := range []string{"deletion", "recovery"} {
+		scenario(t, first, testtier.Seed(t), func(c *testCluster) {
+			h := newStaleHolder(c)
+			volume := api.VolumeRequest{Volume: "in-b"}
+			admin := c.inPool("b")[0].node.Backend()
+			if first == "recovery" {
+				h.recoverVolume()
+			}
+			c.must(errOf(admin.DeleteVolume(c.ctx(), volume)))
+			if first == "deletion" {
+				r, _ := c.recoverInPoolB(mainVolume + 1)
+				c.await(func() string {
+					if info, _ := r.Volume(mainVolume + 1); info.Orphaned() {
+						return "the volume has no replica"
+					}
+					return ""
+				})
+			}
+			h.awaitEndOfGrace()
+			c.must(errOf(admin.UndeleteVolume(c.ctx(), volume)))
+
+			nfs := c.dialPool("b")
+			defer nfs.Abort()
+			calls := calls3{nfs, &h.xid}
+			held := nlmArgs{
+				host: "stale-host", state: 1, fh: h.fh, owner: []byte("owner"), process: 1,
+				first: lostByte, last: lostByte, exclusive: true,
+			}
+			rival := held
+			rival.host = "rival"
+			if err := calls.nlm(c.ctx(), nlmLock, rival); !errors.Is(err, proto.ErrDenied) {
+				c.fail("mutual exclusion is broken: a second host asks for the lock, and gets %v", err)
+			}
+			c.must(calls.nlm(c.ctx(), nlmUnlock, held))
+			c.must(calls.nlm(c.ctx(), nlmLock, rival))
+		})
+	}
+}

@@ -100,6 +100,7 @@ type compound struct {
 	places     places.Ticket
 	occupant   state.Occupant
 	repeatable bool // see makeRepeatable
+	postponed  bool // takePlaces has left it to shared.Identity.Postpone
 
 	statusFlags   uint32       // of SEQUENCE
 	statusFlagsAt xdr.Mark     // their offset in the reply
@@ -169,6 +170,9 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 	c.keepLimitedLease()
 	if c.fenced {
 		return oncrpc.SystemErr, exports.Pause{}, true
+	}
+	if c.postponed {
+		return c.p.shared.Postpone(call, c.cur.Volume), exports.Pause{}, false
 	}
 	if c.repeatWhole && c.minor == 0 { // without SEQUENCE, only a lost reply makes the client repeat the same request
 		return shared.Drop(call), exports.Pause{}, false

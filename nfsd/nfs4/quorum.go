@@ -40,8 +40,8 @@ func (c *compound) takePlaces() proto.Status {
 	if c.p.shared.Refuses(c.kind(), c.cur.Volume, c.at.Origin(c.origin)) {
 		return proto.ErrDelay
 	}
-	if c.inSlot && writes { // it keeps its slot and so its stored result, but its data waits in the client
-		c.repeatWhole = true
+	if writes { // it keeps its slot or XID, and so its stored result, but its data waits in the client
+		c.repeatWhole, c.postponed = true, c.minor == 0
 		return proto.ErrDelay
 	}
 	return proto.OK

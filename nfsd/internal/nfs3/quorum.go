@@ -8,12 +8,19 @@ import (
 // This file keeps a volume without a quorum from holding all of a connection; see package places.
 
 // takePlaces admits the request to the volume of its first operand. The origin of a change must be set.
-// After vfs.ErrNoQuorum, the client may repeat the request as a new one.
+// After vfs.ErrNoQuorum, the client may repeat the request as a new one, unless it is postponed.
 func (r *request) takePlaces() error {
 	id, volume := r.p.id, r.obj.File.Volume
 	r.places.Release() // those of an earlier attempt
-	if id.TakePlaces(r.call, &r.places, volume) || !id.Refuses(r.kind(), volume, r.origin) {
+	if id.TakePlaces(r.call, &r.places, volume) {
 		return nil
+	}
+	if !id.Refuses(r.kind(), volume, r.origin) {
+		if r.call.Procedure != procWrite {
+			return nil
+		}
+		r.postponed = true
+		return vfs.ErrNoQuorum
 	}
 	// Linux sends a GETACL before it creates a file, and repeats an ACL call only if that gets no reply.
 	if r.isACLCall() && !r.call.OmitReply() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/nfsd/client"
+	"github.com/hawserfs/hawser/nfsd/internal/replay"
 	"github.com/hawserfs/hawser/nfsd/internal/shared"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
@@ -109,6 +111,14 @@ type loopbackPipe struct{ net.Conn }
 
 func (loopbackPipe) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 700} }
 
+func dialPipe(srv *oncrpc.Server) func(context.Context, string) (net.Conn, error) {
+	return func(context.Context, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		_, err := srv.Attach(loopbackPipe{far})
+		return near, err
+	}
+}
+
 // mountV4 returns a client of the rig's NFSv4 program. The tests of that package have no Raft group.
 func (r *rig) mountV4(slots int) *client.Client { return r.mountWith(client.Options{Slots: slots}) }
 
@@ -116,12 +126,7 @@ func (r *rig) mountWith(o client.Options) *client.Client {
 	r.start()
 	srv := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: r.v4}}})
 	r.Cleanup(func() { srv.Close() })
-	dial := func(context.Context, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		_, err := srv.Attach(loopbackPipe{far})
-		return near, err
-	}
-	o.MaxIO, o.NoRetry, o.Dial = 4096, true, dial
+	o.MaxIO, o.NoRetry, o.Dial = 4096, true, dialPipe(srv)
 	c, err := client.Dial(r.Context(), "pipe", o)
 	r.must(err)
 	r.Cleanup(func() { _ = c.Abort() })
@@ -424,7 +429,7 @@ func TestExpiryPassesLostVolume(t *testing.T) {
 }
 
 // TestWriteIsNotRefusedAfterFailover sends unstable WRITEs after a failover, when their volume has lost the quorum and has
-// all places. The replica has not caught up, so it cannot know which of them were executed. They must all wait, also when
+// all places. The replica has not caught up, so it cannot know which of them were executed. They must go unanswered, also when
 // the failover is long past, and a repetition must not undo a later write.
 func TestWriteIsNotRefusedAfterFailover(t *testing.T) {
 	for _, since := range []time.Duration{0, time.Hour} {
@@ -444,11 +449,105 @@ func TestWriteIsNotRefusedAfterFailover(t *testing.T) {
 			for range 3 * (budget - 1) {
 				w.post(r.message(procGetattr, r.root))
 			}
-			repeated, unknown := w.post(executed), w.post(r.write(f, 3, unstable, "er"))
-			equal(t, "status of a WRITE without a result", w.await(unknown), statusOK)
-			equal(t, "status of the repetition", w.await(repeated), statusOK)
+			unknown := r.write(f, 3, unstable, "er")
+			for _, call := range []*oncrpc.Pending{w.post(executed), w.post(unknown)} {
+				if _, err := call.Wait(r.Context()); err == nil {
+					t.Fatal("a WRITE without a place was answered")
+				}
+			}
+			synctest.Wait()
+			w = r.connect(oncrpc.Config{})
+			equal(t, "status of a WRITE without a result", w.await(w.post(unknown)), statusOK)
+			equal(t, "status of the repetition", w.await(w.post(executed)), statusOK)
 			synctest.Wait()
 			equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), "newer")
 		})
 	}
+}
+
+// TestPossibleReplaysLeaveMemory sends more WRITEs than the request memory holds, long after a failover into a volume without
+// a quorum. Another volume must be served during the outage. No WRITE may be refused, and their repetitions must not undo a later write.
+func TestPossibleReplaysLeaveMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		cfg := oncrpc.Config{RequestMemory: 2 << 20, MaxRecord: 64 << 10}
+		r := newRig(t)
+		f := r.create("f", 0o666)
+		writes := make([]message, 2*budget)
+		for i := range writes {
+			writes[i] = r.write(f, uint64(i), unstable, "o")
+			writes[i].args = append(writes[i].args, make([]byte, 32<<10)...)
+		}
+		w := r.connect(cfg)
+		equal(t, "first status", w.await(w.post(writes[len(writes)-1])), statusOK)
+		r.want(statusOK, r.write(f, uint64(len(writes)-1), fileSync, "n"))
+		r.failOver()
+		r.mountOther()
+		other := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "other")
+		r.start()
+		r.group.loseQuorum(time.Hour + 2*longOutage)
+		time.Sleep(time.Hour)
+		r.group.clock.Add(int64(time.Hour))
+
+		w, began := r.connect(cfg), time.Now()
+		var calls []*oncrpc.Pending
+		for _, m := range writes {
+			calls = append(calls, w.post(m))
+		}
+		equal(t, "status in the other volume", w.await(w.post(r.message(procGetattr, other))), statusOK)
+		equal(t, "wait of the other volume", time.Since(began), shared.PlaceWait+ioqueue.MaxWait)
+		for i, call := range calls {
+			reply, err := call.Wait(r.Context())
+			if err == nil {
+				equal(t, "status of a WRITE", status(reply.Results.Uint32()), statusOK)
+				reply.Release()
+				continue
+			}
+			equal(t, "the connection has lasted for the outage", time.Since(began) >= 2*longOutage, true)
+			_, expected := r.p.id.Sessions.Assign(replay.Key{}, r.p.id.Now())
+			equal(t, "repetitions are expected", expected, true)
+			synctest.Wait() // the WRITEs with places end
+			again := r.connect(cfg)
+			equal(t, "status of a repetition", again.await(again.post(writes[i])), statusOK)
+		}
+		equal(t, "content", string(r.want(statusOK, r.read(f)).opaque), strings.Repeat("o", len(writes)-1)+"n")
+	})
+}
+
+// TestPossibleReplaysLeaveMemory40 checks that the NFSv4.0 WRITE without a place frees its request memory after such a
+// failover, and succeeds when the quorum returns.
+func TestPossibleReplaysLeaveMemory40(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r, ctx := newRig(t), t.Context()
+		r.create("f", 0o666)
+		r.failOver()
+		r.start()
+		srv := oncrpc.NewServer(oncrpc.Config{
+			MaxInFlight: budget, Programs: []oncrpc.Program{{Number: proto.Program, MinVersion: 4, MaxVersion: 4, Handler: r.v4}},
+		})
+		defer srv.Close()
+		c, err := client.Dial(ctx, "pipe", client.Options{V40: true, Slots: budget, Dial: dialPipe(srv)})
+		r.must(err)
+		defer c.Abort()
+		fh, err := c.Walk(ctx, "main/f")
+		r.must(err)
+		time.Sleep(time.Millisecond)
+		r.p.id.NoteStart() // the replica has not caught up since
+		r.group.loseQuorum(2 * longOutage)
+		var calls sync.WaitGroup
+		for i := range uint64(budget) {
+			calls.Go(func() {
+				results, err := c.Do(ctx, client.NewCompound().PutFH(fh).Write(client.Stateid{}, i, []byte("x"), proto.Unstable))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				results.Release()
+			})
+		}
+		synctest.Wait()
+		all := srv.RequestQueue().Bytes
+		synctest.Sleep(longOutage)
+		equal(t, "request memory", srv.RequestQueue().Bytes, all/budget*(budget-1))
+		calls.Wait()
+	})
 }

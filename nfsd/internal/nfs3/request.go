@@ -53,6 +53,7 @@ type request struct {
 	bytes     int        // of file data transferred
 	overLimit bool       // refused by checkTotals
 	placeless bool       // refused by takePlaces
+	postponed bool       // takePlaces has left it to shared.Identity.Postpone
 	outcome   outcome
 	places    places.Ticket
 
@@ -85,6 +86,9 @@ func (r *request) serve() (oncrpc.AcceptStat, exports.Pause) {
 		defer func() { r.p.replies.End(entry, id.Now(), keep, slices.Clone(keep)) }()
 	}
 	st := r.execute(began)
+	if r.postponed {
+		return id.Postpone(r.call, r.obj.File.Volume), exports.Pause{}
+	}
 	r.p.meter.Observe(procNumber(r.call.Procedure), monotonic()-began, st != statusOK)
 	r.trace(st)
 	if st == errJukebox {

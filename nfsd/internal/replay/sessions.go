@@ -29,11 +29,11 @@ const (
 type Sessions struct {
 	prefix   [8]byte
 	tookOver bool
-	started  cluster.Time
 
 	// A session is idle once it has been unused for a whole generation, which ends
 	// after hostTimeout or when it is full.
 	mu         sync.Mutex
+	started    cluster.Time // or the time of the last ExpectReplays
 	used       twogen.Map[[16]byte, struct{}]
 	rotated    cluster.Time
 	hasRotated bool // no session is idle in the first generation
@@ -47,6 +47,14 @@ func NewSessions(serverOwner string, tookOver bool, now cluster.Time) *Sessions 
 
 // TookOver reports whether another front-end may have served the identity before.
 func (s *Sessions) TookOver() bool { return s.tookOver }
+
+// ExpectReplays makes Assign treat the next calls as it does just after the start, because this front-end has left
+// a call unanswered that a previous one may have executed.
+func (s *Sessions) ExpectReplays(now cluster.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.started = now
+}
 
 // Prefix returns the first bytes of all session ids.
 func (s *Sessions) Prefix() []byte { return s.prefix[:] }

@@ -7,6 +7,7 @@ import (
 	"github.com/hawserfs/hawser/internal/leaseclock"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/optrace"
+	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/internal/places"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/vfs"
@@ -32,6 +33,21 @@ func (id *Identity) TakePlaces(call *oncrpc.Call, t *places.Ticket, volume vfs.V
 		t.Take(ctx)
 	}
 	return t.Complete() || !id.FS.LostQuorum(call.Context(), volume)
+}
+
+// maxPostponement is how long Postpone waits before it lets the client send the call again.
+const maxPostponement = time.Hour
+
+// Postpone ends a WRITE without a session that has no places, and that Refuses does not refuse. Its data then waits in the client,
+// and not in the request memory that all clients share. The client sends it again with the same XID once its connection is
+// closed, which Postpone does when the volume has a quorum. The call's arguments become invalid.
+func (id *Identity) Postpone(call *oncrpc.Call, volume vfs.VolumeID) oncrpc.AcceptStat {
+	call.Hold(maxPostponement, func(ctx context.Context) {
+		for id.FS.LostQuorum(ctx, volume) && wait.Sleep(ctx, PlaceWait) {
+		}
+	})
+	id.Sessions.ExpectReplays(id.Now())
+	return Drop(call)
 }
 
 // NoteStart records that no other front-end serves the identity from now on.

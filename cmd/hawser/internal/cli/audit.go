@@ -30,6 +30,9 @@ func auditCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("failed to read the audit log in node.data: %w", err)
 			}
+			if audit.MayHaveDropped(c.Node.Data) {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: the audit log is at its size limit, so changes before the first listed one may have been deleted")
+			}
 			if corrupt > 0 {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: corrupt lines skipped: %d\n", corrupt)
 			}

@@ -47,6 +47,9 @@ func TestRotation(t *testing.T) {
 	l.maxSize = 280 // two lines
 	for i := range keepFiles + 2 {
 		_ = l.Record(nil, fmt.Sprint(i), nil, succeed)
+		if MayHaveDropped(l.dir) != (i+1 >= keepFiles) {
+			t.Errorf("MayHaveDropped is wrong after %d changes", i+1)
+		}
 	}
 	files, _ := os.ReadDir(l.dir)
 	got, _, err := Read(l.dir)
@@ -60,6 +63,14 @@ func TestUnwritableLogFallsBack(t *testing.T) {
 	l := New(t.TempDir()+"/missing", slog.New(slog.NewTextHandler(&out, nil)))
 	if err := l.Record(nil, "drain", nil, succeed); err != nil || !strings.Contains(out.String(), string(Succeeded)) {
 		t.Fatalf("got %v and log %q, want success in the fallback log", err, &out)
+	}
+	if err := os.Mkdir(l.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_ = l.Record(nil, "undrain", nil, succeed)
+	got, _, err := Read(l.dir)
+	if err != nil || len(got) != 2 || got[0].Action != "gap" || !strings.HasPrefix(got[0].Error, "2 earlier entries") {
+		t.Errorf("got %+v and %v, want one gap of two entries before the change", got, err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/fsync"
@@ -53,6 +54,7 @@ type Log struct {
 	maxSize  int64
 	patience time.Duration // for one append
 	appends  wait.Flight
+	missed   atomic.Int64 // entries that have gone to fallback since the last append
 }
 
 // New returns the log in dir. Entries that cannot be written go to fallback: a full,
@@ -83,11 +85,29 @@ func (l *Log) write(e Entry) {
 	encoded, err := json.Marshal(e)
 	line := Printable(string(encoded))
 	if err == nil {
-		err = l.appends.DoInTurn(l.patience, func() error { return l.append(line + "\n") })
+		err = l.appends.DoInTurn(l.patience, func() error { return l.appendAfterGap(line + "\n") })
 	}
 	if err != nil {
+		l.missed.Add(1)
 		l.fallback.Error("failed to write the audit log", "err", err, "entry", line)
 	}
+}
+
+// appendAfterGap appends a line, after an entry that counts those that the log has missed.
+func (l *Log) appendAfterGap(line string) error {
+	missed := l.missed.Load()
+	if missed > 0 {
+		gap, _ := json.Marshal(Entry{ // it has no raw JSON, which could be invalid
+			Time: time.Now().UTC(), ID: rand.Text()[:12], Action: "gap", Outcome: Failed,
+			Error: fmt.Sprintf("%d earlier entries may be only in the server log", missed),
+		})
+		line = string(gap) + "\n" + line
+	}
+	err := l.append(line)
+	if err == nil {
+		l.missed.Add(-missed)
+	}
+	return err
 }
 
 func (l *Log) append(line string) (err error) {
@@ -139,6 +159,12 @@ func fileName(dir string, age int) string {
 		return filepath.Join(dir, "audit.log")
 	}
 	return filepath.Join(dir, fmt.Sprint("audit.log.", age))
+}
+
+// MayHaveDropped reports whether the log in dir has all its files, so that older changes may have been deleted.
+func MayHaveDropped(dir string) bool {
+	_, err := os.Stat(fileName(dir, keepFiles-1))
+	return err == nil
 }
 
 // Read returns the changes logged in dir, oldest first, each with its start time and

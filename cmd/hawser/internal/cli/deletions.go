@@ -80,7 +80,8 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: string(act) + " [PATH]", Short: short, Args: cobra.MaximumNArgs(1),
 		Long: "PATH is the destination of a migration or the path of a lifecycle rule. Without it, the command\n" +
-			"concerns the pause of the whole cluster, which is separate from those of single jobs.",
+			"concerns the pause of the whole cluster, which is separate from those of single jobs. That pause\n" +
+			"also keeps the trash of automatic deletions, even if writes fail for lack of space.",
 		Example: fmt.Sprintf("  hawser deletions %s\n  hawser deletions %[1]s /main/run1 --match 'step-*'", act),
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)

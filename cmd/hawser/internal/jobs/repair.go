@@ -134,10 +134,13 @@ func (r *Repairs) Volumes() (list []replication.Volume) {
 	if !ok {
 		return nil
 	}
+	settings, err := r.cfg.Member.Registry()
+	paused := err == nil && settings.DeletionsPaused()
 	for _, v := range r.cfg.Member.Volumes() {
 		if v.View().Formatted() {
 			list = append(list, replication.Volume{
 				Volume: v, Stores: stores, Placement: r.cfg.Data.Placement, Repair: r.Runner(v.Info.ID), Returning: r.cfg.Data.Returning.Expected,
+				DeletionsPaused: paused,
 			})
 		}
 	}

@@ -26,6 +26,8 @@ type Volume struct {
 	Repair    *repair.Runner // nil until repair has started
 	// Returning reports whether garbage will make room for the writes with a policy.
 	Returning func(cluster.VolumeID, cluster.Replication) bool
+	// DeletionsPaused means that no trash of the cluster yields to writers.
+	DeletionsPaused bool
 }
 
 // Problems describes under-replicated data, degraded writes and blocked moves.
@@ -124,6 +126,9 @@ func (v Volume) checkWrites(add func(kind problem.Kind, format string, args ...a
 				blocked("every available replica set for them has a full disk")
 			case v.Returning(v.Info.ID, r):
 				add(problem.SpaceReturning, "writes with %s wait: space is returning from deleted data", Describe(r))
+			case v.DeletionsPaused:
+				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk, "+
+					"and the trash of automatic deletions is not freed until you run `hawser deletions resume`", Describe(r))
 			default:
 				add(problem.NoSpace, "writes with %s fail: every replica set for them has a full disk", Describe(r))
 			}

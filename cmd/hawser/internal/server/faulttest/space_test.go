@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -143,5 +145,21 @@ func TestRepairStatusShowsMissingCopies(t *testing.T) {
 			}
 			return ""
 		})
+	})
+}
+
+// TestFullClusterNamesPause checks that health names the pause that keeps the trash from making room.
+func TestFullClusterNamesPause(t *testing.T) {
+	single(t, func(c *testCluster) {
+		c.form(3)
+		m := c.machines[0]
+		c.must(m.node.Backend().SetClusterPause(c.ctx(), api.ClusterPause{Paused: true}))
+		m.breakStore(syscall.ENOSPC)
+		c.awaitProblem(problem.NoSpace)
+		if problems := fmt.Sprint(m.health().Problems); !strings.Contains(problems, "trash of automatic deletions is not freed") {
+			c.fail("health reports %s", problems)
+		}
+		m.breakStore(0)
+		c.retry("deletions resume", func() error { return m.node.Backend().SetClusterPause(c.ctx(), api.ClusterPause{}) })
 	})
 }

@@ -78,6 +78,8 @@ type DiskUsage struct {
 	Bytes    uint64 `json:"bytes"`
 	Files    uint64 `json:"files"`
 	Counting bool   `json:"counting"` // the usage is incomplete
+	// OmitsJunctions is set only by a command in a mount, whose result lacks the volumes in the tree's junctions.
+	OmitsJunctions bool `json:"omits_junctions,omitempty"`
 }
 
 func (r *QuotaRequest) extend() (extended, *string) {

@@ -18,6 +18,7 @@ type UsageRow struct {
 	FilePath
 	Group string `json:"group,omitempty"` // a user or group id, an age or a class
 	treescan.Usage
+	OmitsJunctions bool `json:"omits_junctions,omitempty"` // as in DiskUsage
 }
 
 // A UsageEvent holds the next rows of a scan, if any.

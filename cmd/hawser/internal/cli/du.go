@@ -80,8 +80,8 @@ func printCounters(ctx context.Context, c *call, counters func(context.Context, 
 
 func printDiskUsage(cmd *cobra.Command, u api.DiskUsage) error {
 	return printResult(cmd, u, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: %s, files and directories: %d%s\n",
-			bytename.Path(u.Path), humanize.IBytes(u.Bytes), u.Files, countingNote(u.Counting))
+		fmt.Fprintf(w, "%s: %s, files and directories: %d%s%s\n",
+			bytename.Path(u.Path), humanize.IBytes(u.Bytes), u.Files, countingNote(u.Counting), junctionNote(u.OmitsJunctions))
 	})
 }
 
@@ -121,7 +121,7 @@ func usageRowName(by string, r api.UsageRow) string {
 	id, err := strconv.ParseUint(r.Group, 10, 32)
 	switch {
 	case r.Group == "":
-		return bytename.Path(r.Path).String()
+		return bytename.Path(r.Path).String() + junctionNote(r.OmitsJunctions)
 	case err == nil && by == "user":
 		return describeUser(uint32(id))
 	case err == nil && by == "group":

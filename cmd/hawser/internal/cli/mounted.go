@@ -167,13 +167,23 @@ func (d mountedDir) read(report vfs.Report) (mountedReport, error) {
 	return r, nil
 }
 
+// junctionNote ends the line of a result, and says if that leaves out other volumes.
+func junctionNote(omits bool) string {
+	if omits {
+		return " (without the volumes in its junctions: repeat the command there)"
+	}
+	return ""
+}
+
+func (r mountedReport) omitsJunctions() bool { return r.values[selfservice.OmitsJunctions] != "" }
+
 func (d mountedDir) du(cmd *cobra.Command) error {
 	if !cmd.Flags().Changed("scan") {
 		r, err := d.read(vfs.ReportUsage)
 		if err != nil {
 			return err
 		}
-		return printDiskUsage(cmd, api.DiskUsage{Path: string(d), Bytes: r.count("bytes"), Files: r.count("files")})
+		return printDiskUsage(cmd, api.DiskUsage{Path: string(d), Bytes: r.count("bytes"), Files: r.count("files"), OmitsJunctions: r.omitsJunctions()})
 	}
 	c := &call{cmd: cmd, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	scan := func(context.Context, api.UsageRequest, func(api.UsageEvent)) (api.UsageRow, error) {
@@ -182,6 +192,7 @@ func (d mountedDir) du(cmd *cobra.Command) error {
 			FilePath: api.NewFilePath(string(d)),
 			Files:    r.count("files"), Logical: r.count("logical_bytes"), Bytes: r.count("bytes"), Stored: r.count("stored_bytes"),
 			Cold: r.count("cold_bytes"), Snapshots: r.count("snapshot_bytes"),
+			OmitsJunctions: r.omitsJunctions(),
 		}, err
 	}
 	return scanUsage(cmd.Context(), c, api.UsageRequest{}, scan)

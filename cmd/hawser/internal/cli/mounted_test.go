@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -89,5 +90,40 @@ func TestMountWithoutSelfService(t *testing.T) {
 	}
 	if err := mountedDir(file).check(); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("got %v for a file", err)
+	}
+}
+
+// TestResultsNameOmittedJunctions gives the commands the reports of a tree with a junction.
+func TestResultsNameOmittedJunctions(t *testing.T) {
+	dir := mountedDir(t.TempDir())
+	err := os.Mkdir(dir.entry(""), 0o700)
+	for _, report := range []string{"usage", "scan", "status"} {
+		err = errors.Join(err, os.WriteFile(dir.entry(report), []byte("bytes 1\nseal sealed\nomits_junctions yes\n"), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := dir.read("usage"); errors.Is(err, syscall.EINVAL) {
+		t.Skip("the temporary directory needs aligned direct I/O")
+	}
+	for _, x := range []struct {
+		cmd  func() *cobra.Command
+		run  func(mountedDir, *cobra.Command) error
+		args []string
+	}{
+		{duCommand, mountedDir.du, nil},
+		{duCommand, mountedDir.du, []string{"--scan"}},
+		{datasetSeal, mountedDir.seal, nil},
+	} {
+		for format, want := range map[string]string{"text": "without the volumes in its junctions", "json": "omits_junctions"} {
+			var out strings.Builder
+			cmd := x.cmd()
+			cmd.SetContext(t.Context())
+			cmd.SetOut(&out)
+			err := errors.Join(cmd.ParseFlags(append(x.args, "-o", format)), x.run(dir, cmd))
+			if err != nil || !strings.Contains(out.String(), want) {
+				t.Errorf("%s %v printed %q and returned %v, want %q", cmd.Name(), x.args, &out, err, want)
+			}
+		}
 	}
 }

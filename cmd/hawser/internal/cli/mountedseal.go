@@ -37,7 +37,7 @@ func (d mountedDir) dataset() (mountedDataset, error) {
 }
 
 func (m *mountedDataset) line() string {
-	line := fmt.Sprintf("%s: %s", mountedDir(m.Path), m.State)
+	line := fmt.Sprintf("%s: %s", mountedDir(m.Path), m.State) + junctionNote(m.Status[selfservice.OmitsJunctions] != "")
 	switch {
 	case m.State == api.DatasetFailed:
 		return fmt.Sprintf("%s: writable; sealing failed: %s", mountedDir(m.Path), m.Reason)

@@ -359,7 +359,7 @@ func testControlInAccessLog(t *testing.T, n *testNode, u selfServiceUsers, dir s
 }
 
 // testSelfServiceInJunction places a volume in a tree. The volume must have .hawser of its own, and neither the
-// usage nor a seal of the tree may extend to it.
+// usage nor a seal of the tree may extend to it, which the reports must say.
 func testSelfServiceInJunction(t *testing.T, n *testNode, u selfServiceUsers, dir string) {
 	ctx, inner := within(t), dir+"/inner"
 	u.owner.mkdirs(inner)
@@ -368,6 +368,10 @@ func testSelfServiceInJunction(t *testing.T, n *testNode, u selfServiceUsers, di
 	u.root.write(inner+"/f", 1000)
 	u.owner.expect(inner+"/.hawser/usage", "bytes files", "1000 2")
 	u.owner.expect(dir+"/.hawser/usage", "bytes files", "0 2")
+	for _, report := range []string{"usage", "scan", "status"} {
+		u.owner.expect(dir+"/.hawser/"+report, selfservice.OmitsJunctions, "yes")
+		u.owner.expect(inner+"/.hawser/"+report, selfservice.OmitsJunctions, "")
+	}
 	wantStatus(t, "a seal of the other volume", u.owner.mkdir(inner+"/.hawser/seal", 0o755), proto.ErrPerm)
 	u.owner.mkdirs(dir + "/.hawser/seal")
 	u.owner.awaitStatus(dir, "seal", "sealed")

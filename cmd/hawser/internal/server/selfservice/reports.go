@@ -34,7 +34,7 @@ func (s *Service) Report(ctx context.Context, call vfs.ControlCall) ([]byte, err
 	switch report {
 	case vfs.ReportUsage:
 		if used, ok := counters(v.View(), call.Dir.Ino); ok {
-			return usageText(used).pad(report.Size())
+			return usageText(v.View(), call.Dir.Ino, used).pad(report.Size())
 		}
 	case vfs.ReportScan:
 		compute = (*subject).scan
@@ -73,10 +73,20 @@ func counters(v volume.View, dir cluster.Ino) (volume.Usage, bool) {
 	return volume.Usage{Bytes: all.Bytes, Inodes: all.Inodes}, dir == cluster.RootIno
 }
 
-func usageText(used volume.Usage) (t text) {
+func usageText(v volume.View, dir cluster.Ino, used volume.Usage) (t text) {
 	t.addCount("bytes", used.Bytes)
 	t.addCount("files", used.Inodes)
+	t.noteJunctions(v, dir)
 	return t
+}
+
+// OmitsJunctions is the key of a line that a report has only if its tree leads to other volumes, which it does not cover.
+const OmitsJunctions = "omits_junctions"
+
+func (t *text) noteJunctions(v volume.View, dir cluster.Ino) {
+	if v.ContainsJunction(dir) {
+		t.add(OmitsJunctions, "yes")
+	}
 }
 
 func (x *subject) usage(ctx context.Context) (text, error) {
@@ -84,7 +94,7 @@ func (x *subject) usage(ctx context.Context) (text, error) {
 	if found.partial {
 		return nil, errEnough
 	}
-	return usageText(volume.Usage{Bytes: found.Bytes, Inodes: found.Files}), err
+	return usageText(x.volume.View(), x.dir.Ino, volume.Usage{Bytes: found.Bytes, Inodes: found.Files}), err
 }
 
 func (x *subject) scan(ctx context.Context) (text, error) {
@@ -96,7 +106,7 @@ func (x *subject) scan(ctx context.Context) (text, error) {
 	if found.partial {
 		return nil, errEnough
 	}
-	t := usageText(volume.Usage{Bytes: found.Bytes, Inodes: found.Files})
+	t := usageText(x.volume.View(), x.dir.Ino, volume.Usage{Bytes: found.Bytes, Inodes: found.Files})
 	t.addCount("logical_bytes", found.Logical)
 	t.addCount("stored_bytes", found.Stored)
 	t.addCount("cold_bytes", found.Cold)

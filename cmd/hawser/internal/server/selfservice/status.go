@@ -105,6 +105,7 @@ func (x *subject) status(ctx context.Context) (t text, _ error) {
 	t.add("purge_after", age)
 	found.partial = found.partial && rules.Purges()
 	t.add("purge_next", found.purgeNext())
+	t.noteJunctions(v, x.dir.Ino)
 	return t, nil
 }
 

@@ -460,7 +460,7 @@ func (g *grown) backupRows() []growthRow {
 		grows(linear, "purge: a large volume", asking(a.DeleteVolume, api.VolumeRequest{Volume: standbyVolume[1:], Now: true}), idling(30*time.Second)),
 		grows(bySnapshots(7), "CancelBackup, DiscardBackups",
 			asking(a.CancelBackup, api.CancelBackupRequest{Location: backupLocation, Forget: true}), asking(a.DiscardBackups, backupLocation)),
-		grows(constant, "ExcludeVolume",
+		grows(constant, "ExcludeVolume, exclusion record",
 			telling(a.ExcludeVolume, api.ExclusionRequest{Volume: "main", Location: backupLocation + "-other", Exclude: true})),
 		grows(linear, "CreateClusterBackup, cluster backup", g.addingKey("site"),
 			asking(a.CreateClusterBackup, api.CreateBackupRequest{Location: siteLocation, Key: "site"}), settling, finished),

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -92,6 +93,11 @@ func (v View) UserSealsAround(dir cluster.Ino) (seals []Seal) {
 		}
 	}
 	return seals
+}
+
+// UserSealsIn returns the active seals that users have of dir or of a descendant.
+func (v View) UserSealsIn(dir cluster.Ino) []Seal {
+	return slices.DeleteFunc(v.UserSealsAround(dir), func(s Seal) bool { return !v.ancestors(s.Dir)[dir] })
 }
 
 // dropFailedSeals deletes the oldest failed seals of a user, so that they do not accumulate.

@@ -90,8 +90,17 @@ type FreeRemoval struct {
 // in its way. The error is EROFS if the tree overlaps a seal, EPERM if it contains a junction,
 // ECONFLICT if it contains one of keep or a running restore, and ELOOP if those are too deep to tell.
 func (v View) RemovalObstacle(top cluster.Ino, keep []cluster.Ino) (cluster.Ino, cluster.Errno) {
+	return v.ObstacleBesides(top, keep, nil)
+}
+
+// ObstacleBesides returns what RemovalObstacle would return once some seals have ended.
+func (v View) ObstacleBesides(top cluster.Ino, keep []cluster.Ino, ended []Seal) (cluster.Ino, cluster.Errno) {
+	ignored := map[uint64]bool{}
+	for _, s := range ended {
+		ignored[s.ID] = true
+	}
 	a, _ := v.Inode(top)
-	if s, _ := v.Seal(a.Seal); s.State.Active() {
+	if s, _ := v.Seal(a.Seal); s.State.Active() && !ignored[s.ID] {
 		return s.Dir, cluster.EROFS
 	}
 	if a.Type != cluster.TypeDirectory {
@@ -114,7 +123,7 @@ func (v View) RemovalObstacle(top cluster.Ino, keep []cluster.Ino) (cluster.Ino,
 		return cluster.OK
 	}
 	for _, s := range v.Seals() {
-		if s.State.Active() {
+		if s.State.Active() && !ignored[s.ID] {
 			if errno := refuse(s.Dir, cluster.EROFS); errno != cluster.OK {
 				return s.Dir, errno
 			}

@@ -29,6 +29,8 @@ type Removal struct {
 	Automatic bool `json:"automatic,omitempty"`
 	// Restored is how many of those entries an undo has brought back.
 	Restored uint64 `json:"restored,omitempty"`
+	// EndedSeals is how many seals of users RemoveTree has ended. An undo does not bring them back.
+	EndedSeals int `json:"ended_seals,omitempty"`
 }
 
 // A RemovalSize is the size of a removal before freeing. A file's bytes are divided among its hard links.

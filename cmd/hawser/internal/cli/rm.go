@@ -21,7 +21,8 @@ func rmCommand() *cobra.Command {
 		Use: "rm PATH", Short: "Remove a file or a whole tree at once, and free it in the background", Args: cobra.ExactArgs(1),
 		Long: "Take PATH and everything below it out of the namespace in one step. `hawser rm undo` can restore\n" +
 			"it until volumes.keep_removed has passed. Until it is freed, it takes space and counts against quotas.\n\n" +
-			"The command refuses a tree that is sealed, even in part, or that contains the root of an export or a junction.",
+			"The command ends the seals that users have made within the tree. It refuses a tree that has any other seal,\n" +
+			"or that contains the root of an export or a junction.",
 		Example: "  hawser rm /main/scratch/run1\n  hawser rm /main/scratch/run2 --now\n  hawser rm list\n  hawser rm undo /main/scratch/run1",
 	}
 	cmd.AddCommand(rmList(), rmUndo(), rmFree())
@@ -30,7 +31,7 @@ func rmCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&req.MissingOK, "missing-ok", false, "succeed if PATH does not exist")
 	keep := cmd.Flags().Duration("keep-for", 0, "how long the removal can be undone (default: volumes.keep_removed)")
 	cmd.MarkFlagsMutuallyExclusive("now", "keep-for")
-	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
+	report(cmd, removalTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
 		if !strings.HasPrefix(c.args[0], "/") { // it may be a mistyped subcommand, or relative to a mount
 			return api.Removal{}, fmt.Errorf("%q is neither a subcommand nor a path that starts with a volume, such as /main/data: see `hawser rm --help`", c.args[0])
 		}
@@ -40,6 +41,9 @@ func rmCommand() *cobra.Command {
 		req.FilePath, req.Keep = api.NewFilePath(c.args[0]), ifChanged(cmd, "keep-for", *keep)
 		return c.RemoveTree(ctx, req)
 	}, func(w io.Writer, r api.Removal) {
+		if r.EndedSeals > 0 {
+			fmt.Fprintln(w, "seals of users that were ended:", r.EndedSeals)
+		}
 		switch name := bytename.Path(r.Path).String(); {
 		case r.ID == "":
 			fmt.Fprintln(w, name, "does not exist")
@@ -87,8 +91,8 @@ func rmList() *cobra.Command {
 	}))
 }
 
-// undoTimeout is long, because automatic deletions are restored a few at a time.
-const undoTimeout = 10 * time.Minute
+// removalTimeout is long, because unsealing can wait for the lease of a client, and automatic deletions are restored a few at a time.
+const removalTimeout = 10 * time.Minute
 
 const removalIDHelp = "the `id` from hawser rm list, if PATH was removed several times"
 
@@ -101,7 +105,7 @@ func rmUndo() *cobra.Command {
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp+" (default: the latest)")
 	to := cmd.Flags().String("to", "", "restore it at this new `path` in the same volume")
-	return report(cmd, undoTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
+	return report(cmd, removalTimeout, func(ctx context.Context, c *call) (api.Removal, error) {
 		return c.UndoRemoval(ctx, api.RemovalRequest{FilePath: api.NewFilePath(c.args[0]), ID: *id, To: ifChanged(cmd, "to", api.NewFilePath(*to))})
 	}, func(w io.Writer, r api.Removal) {
 		if r.Automatic {

@@ -60,11 +60,11 @@ func (p *pass) endUserSeals(ctx context.Context) error {
 		if !found || p.reachOf(tree) == reachesNone {
 			continue
 		}
-		switch err := p.Volume.Commit(ctx, volume.BeginUnseal{ID: s.ID, User: s.User}); {
-		case errors.Is(err, cluster.EPERM): // an administrator has just taken it over
-		case err != nil:
+		begun, err := safety.EndUserSeal(ctx, p.Volume, &s)
+		if err != nil {
 			return err
-		default:
+		}
+		if begun {
 			p.Logger.Info("ended a user's seal, because a lifecycle rule covers its tree", event.Lifecycle.Attr(), "path", p.path(tree), "uid", s.User.UID)
 		}
 	}

@@ -20,10 +20,7 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-const (
-	saveEvery  = time.Second
-	unsealPoll = 250 * time.Millisecond
-)
+const saveEvery = time.Second
 
 // A Migrator runs the migrations of a volume on one node.
 type Migrator struct {
@@ -202,18 +199,15 @@ func (p *pass) endUserSeals(ctx context.Context) error {
 			return nil
 		}
 		for _, s := range seals {
-			if s.State == volume.Unsealing {
-				continue
-			}
-			switch err := p.Volume.Commit(ctx, volume.BeginUnseal{ID: s.ID, User: s.User}); {
-			case errors.Is(err, cluster.EPERM): // an administrator has just taken it over
-			case err != nil:
+			begun, err := safety.EndUserSeal(ctx, p.Volume, &s)
+			if err != nil {
 				return err
-			default:
+			}
+			if begun {
 				p.migrator.Logger.Info("ended a user's seal, because a migration writes to its tree", event.Admin.Attr(), "path", s.Path, "uid", s.User.UID)
 			}
 		}
-		if !wait.Sleep(ctx, unsealPoll) {
+		if !wait.Sleep(ctx, safety.UnsealPoll) {
 			return ctx.Err()
 		}
 	}

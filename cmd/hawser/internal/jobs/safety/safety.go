@@ -87,6 +87,22 @@ type Volume interface {
 	Commit(context.Context, fsm.Body) error
 }
 
+// UnsealPoll is how often a caller of EndUserSeal looks whether the tree is writable.
+const UnsealPoll = 250 * time.Millisecond
+
+// EndUserSeal begins to unseal a user's seal. It reports false if that had begun already, or if an
+// administrator has just taken the seal over.
+func EndUserSeal(ctx context.Context, v Volume, s *volume.Seal) (begun bool, _ error) {
+	if s.State == volume.Unsealing {
+		return false, nil
+	}
+	err := v.Commit(ctx, volume.BeginUnseal{ID: s.ID, User: s.User})
+	if errors.Is(err, cluster.EPERM) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // A Net is the safety net of one volume.
 type Net struct {
 	Volume Volume

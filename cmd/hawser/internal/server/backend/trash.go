@@ -18,6 +18,8 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 // maxKeepRemoved equals the limit of volumes.keep_removed.
@@ -57,26 +59,74 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	if err != nil {
 		return api.Removal{}, err
 	}
+	_, rest := splitVolume(name)
+	c := volume.RemoveTree{Dir: v.View().DirAt(path.Dir("/" + rest)), Name: path.Base(rest), Ino: a.Ino, Path: "/" + rest}
+	unsealed, err := svc.endUserSeals(ctx, v, &c)
+	if err != nil {
+		return api.Removal{}, err
+	}
 	busy, err := svc.busyDirs(ctx, v, a.Ino)
 	if err != nil {
 		return api.Removal{}, err
 	}
-	_, rest := splitVolume(name)
+	c.Keep = slices.Sorted(maps.Keys(busy))
 	now := v.Group.Now()
-	c := volume.RemoveTree{
-		Dir: v.View().DirAt(path.Dir("/" + rest)), Name: path.Base(rest), Ino: a.Ino, Path: "/" + rest, Keep: slices.Sorted(maps.Keys(busy)),
-	}
 	if keep > 0 { // a Due of 0 has come whatever the clock says
 		c.Due = now + cluster.Time(keep)
 	}
 	if err := v.Commit(ctx, c); err != nil {
-		return api.Removal{}, explainRemoval(v, &c, busy, err)
+		return api.Removal{}, explainRemoval(v, &c, busy, nil, err)
 	}
 	r, ok := v.View().Removal(c.Ino)
 	if !ok { // it is freed already
 		r = volume.Removal{Ino: c.Ino, Path: c.Path, Removed: now, Freeing: true}
 	}
-	return describeRemoval(v, &r), nil
+	removal := describeRemoval(v, &r)
+	removal.EndedSeals = unsealed
+	return removal, nil
+}
+
+// endUserSeals unseals what users have sealed in the tree of a removal, waits until that is writable, and
+// returns the number of those seals. It ends no seal while anything else is in the way of the removal.
+func (svc *trashService) endUserSeals(ctx context.Context, v *member.Volume, c *volume.RemoveTree) (int, error) {
+	ended := map[uint64]bool{}
+	for {
+		seals := v.View().UserSealsIn(c.Ino)
+		if len(seals) == 0 {
+			return len(ended), nil
+		}
+		busy, err := svc.busyDirs(ctx, v, c.Ino)
+		if err != nil {
+			return 0, err
+		}
+		if errno := removalRefusal(v.View(), c, busy, seals); errno != cluster.OK {
+			return 0, explainRemoval(v, c, busy, seals, errno)
+		}
+		for _, s := range seals {
+			if _, err := safety.EndUserSeal(ctx, v, &s); err != nil {
+				return 0, err
+			}
+			ended[s.ID] = true
+		}
+		if !wait.Sleep(ctx, safety.UnsealPoll) {
+			return 0, ctx.Err()
+		}
+	}
+}
+
+// removalRefusal predicts the error of a removal after some seals have ended.
+func removalRefusal(v volume.View, c *volume.RemoveTree, busy map[cluster.Ino]string, ended []volume.Seal) cluster.Errno {
+	_, errno := v.ObstacleBesides(c.Ino, slices.Sorted(maps.Keys(busy)), ended)
+	_, mirror := v.Mirror()
+	switch {
+	case inodeAt(v, c.Path) != c.Ino:
+		return cluster.ENOENT
+	case mirror:
+		return cluster.EROFS
+	case errno == cluster.OK && len(v.Removals()) >= volume.MaxRemovals:
+		return cluster.ENOSPC
+	}
+	return errno
 }
 
 // busyDirs returns the directories that the tree at top must not contain, each with its use and a remedy.
@@ -110,7 +160,7 @@ func (svc *trashService) busyDirs(ctx context.Context, v *member.Volume, top clu
 	}
 	// There can be more attached claims than a command can hold, so it gets only one that is in the way.
 	for dirs := range slices.Chunk(r.AttachedDirs(v.Info.ID, ""), attachedStep) {
-		if dir, _ := view.RemovalObstacle(top, dirs); slices.Contains(dirs, dir) {
+		if dir, _ := view.ObstacleBesides(top, dirs, view.Seals()); slices.Contains(dirs, dir) {
 			busy[dir] = "is exported to a Kubernetes node: stop its pods, or run `hawser export remove` first"
 			break
 		}
@@ -121,10 +171,10 @@ func (svc *trashService) busyDirs(ctx context.Context, v *member.Volume, top clu
 // attachedStep is how many attached directories are located at once, well within the bound of RemovalObstacle.
 const attachedStep = 4096
 
-// explainRemoval adds the cause and a remedy to the error of a RemoveTree.
-func explainRemoval(v *member.Volume, c *volume.RemoveTree, busy map[cluster.Ino]string, err error) error {
+// explainRemoval adds the cause and a remedy to the error of a RemoveTree. The seals in ended are not the cause.
+func explainRemoval(v *member.Volume, c *volume.RemoveTree, busy map[cluster.Ino]string, ended []volume.Seal, err error) error {
 	view, name := v.View(), "/"+v.Name()+c.Path
-	dir, errno := view.RemovalObstacle(c.Ino, c.Keep)
+	dir, errno := view.ObstacleBesides(c.Ino, slices.Sorted(maps.Keys(busy)), ended)
 	obstacle := "/" + v.Name() + view.DirPaths([]cluster.Ino{dir})[dir]
 	_, mirror := view.Mirror()
 	switch {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
@@ -139,6 +140,7 @@ func TestSelfService(t *testing.T) {
 	run("v4.0", client.Options{V40: true}, testReportsAndClasses)
 	run("v4.1", client.Options{Minor: 1}, testReportsAndClasses)
 	run("seals", client.Options{}, testUserSeals)
+	run("rm", client.Options{}, testRemovalEndsUserSeals)
 	run("names", client.Options{}, testHiddenNames)
 	run("rules", client.Options{}, testRulesAndQuotas)
 	run("exports", client.Options{}, testSelfServiceExports)
@@ -241,6 +243,30 @@ func testUserSeals(t *testing.T, n *testNode, u selfServiceUsers, dir string) {
 	if want := []string{begun, begun, "1001 unseal succeeded", begun, "1001 unseal failed", "0 unseal failed"}; !slices.Equal(got, want) {
 		t.Errorf("the audit log has %q", got)
 	}
+}
+
+// testRemovalEndsUserSeals removes a home with two seals of its owner. A removal that is refused must end neither.
+func testRemovalEndsUserSeals(t *testing.T, n *testNode, u selfServiceUsers, dir string) {
+	ctx, home := within(t), dir+"/home"
+	remove := func(name string) (api.Removal, error) {
+		return n.RemoveTree(ctx, api.RemoveTreeRequest{FilePath: api.NewFilePath("/main/" + name)})
+	}
+	u.owner.mkdirs(home, home+"/a", home+"/a/part", home+"/b", dir+"/beside", dir+"/kept")
+	for _, name := range []string{home + "/a", home + "/b", dir + "/beside"} {
+		u.owner.mkdirs(name + "/.hawser/seal")
+		u.owner.awaitStatus(name, "seal", "sealed")
+	}
+	succeed(t, errorOf(n.Seal(ctx, "/main/"+dir+"/kept")))
+	wantStatus(t, "a tree with an administrator's seal", errorOf(remove(dir)), cluster.EROFS)
+	wantStatus(t, "a part of a user's dataset", errorOf(remove(home+"/a/part")), cluster.EROFS)
+	u.owner.expect(home+"/a/.hawser/status", "seal", "sealed")
+
+	if r, err := remove(home); err != nil || r.EndedSeals != 2 {
+		t.Fatalf("got %+v, %v", r, err)
+	}
+	u.owner.expect(dir+"/beside/.hawser/status", "seal", "sealed")
+	succeed(t, errorOf(n.UndoRemoval(ctx, api.RemovalRequest{FilePath: api.NewFilePath("/main/" + home)})))
+	u.owner.mkdirs(home + "/a/new")
 }
 
 // testHiddenNames lets a seal wait for a file in a private directory. The status must not name the file until

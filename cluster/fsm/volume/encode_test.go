@@ -165,6 +165,7 @@ var examples = []struct {
 	{SwapQuota{QuotaTarget{QuotaUser, 1}, Limits{Hard: Usage{2, 3}}, Limits{Soft: Usage{4, 5}}}, decodeAs[SwapQuota]()},
 	{SwapDefaultQuota{QuotaGroup, DefaultQuota{Limits{Hard: Usage{2, 3}}, 4}, DefaultQuota{Limits{Soft: Usage{5, 6}}, 1 << 50}}, decodeAs[SwapDefaultQuota]()},
 	{CancelRestore{ID: 1}, decodeAs[CancelRestore]()},
+	{MoveTree{Ino: 1, From: "/a", To: "/b/\xff", Keep: []cluster.Ino{2}}, decodeAs[MoveTree]()},
 	{LinkResult{Attr: someAttr, Dir: someChange}, resultAs(DecodeLinkResult)},
 	{RemoveResult{Attr: someAttr, Dir: someChange}, resultAs(DecodeRemoveResult)},
 	{RenameResult{From: someChange, To: cluster.ChangeInfo{Before: 8, After: 9}, Attr: someAttr, Replaced: 4}, resultAs(DecodeRenameResult)},

@@ -81,7 +81,8 @@ const (
 	KindObjectsDeleted fsm.Kind = 89
 	KindDequeueCold    fsm.Kind = 90
 	KindFenceKey       fsm.Kind = 91
-	// 92 to 95 are free.
+	KindMoveTree       fsm.Kind = 92
+	// 93 to 95 are free.
 	KindImportObjects fsm.Kind = 96
 	KindPruneImport   fsm.Kind = 97
 	KindRecordSums    fsm.Kind = 98

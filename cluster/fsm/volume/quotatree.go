@@ -95,7 +95,7 @@ func (n *inode) joinTree(tx *fsm.Tx, dir *inode) (depth int) {
 }
 
 // encloses reports whether a tree is inside q. A directory outside q can be in such a tree while
-// it is queued after an UndoRemoval; the count then comes back to q's root.
+// it is queued after an UndoRemoval or a MoveTree; the count then comes back to q's root.
 func (q *Quota) encloses(r fsm.Reader, tree uint64) bool {
 	for tree != 0 && tree != q.ID {
 		tree = loadTree(r, tree).parent
@@ -110,6 +110,17 @@ func (n *inode) childLimits(r fsm.Reader, dir *inode) (Limits, bool) {
 	}
 	q, _ := dir.ownTree(r)
 	return q.EachChild, q.EachChild != Limits{}
+}
+
+// joinAsChild puts n, which has come from another directory, into the tree of dir. A directory
+// without a quota gets the each-child quota of dir.
+func (n *inode) joinAsChild(tx *fsm.Tx, dir *inode) {
+	n.joinTree(tx, dir)
+	if limits, ok := n.childLimits(tx, dir); ok {
+		if _, own := n.ownTree(tx); !own {
+			n.moveToTree(tx, createQuotaTree(tx, n, limits), false)
+		}
+	}
 }
 
 // inheritQuota prepares n, a new and empty inode in dir, for its first storeInode.
@@ -139,12 +150,7 @@ func (n *inode) renameQuota(tx *fsm.Tx, from, to *inode) {
 	case loadQuotaState(tx).queued > 0 && tooDeep(tx, from, to):
 		tx.Refuse(cluster.EXDEV)
 	case from.finalTree(tx) == to.finalTree(tx):
-		n.joinTree(tx, to)
-		if limits, ok := n.childLimits(tx, to); ok {
-			if _, own := n.ownTree(tx); !own {
-				n.moveToTree(tx, createQuotaTree(tx, n, limits), false)
-			}
-		}
+		n.joinAsChild(tx, to)
 	case n.Type == cluster.TypeDirectory || n.Nlink > 1:
 		tx.Refuse(cluster.EXDEV)
 	default:

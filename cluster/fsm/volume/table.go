@@ -153,6 +153,7 @@ func commandRows() [256]row {
 		KindRemoveTree:  {command(applyRemoveTree), exempt, unscoped, uncharged},
 		KindUndoRemoval: {command(applyUndoRemoval), exempt, unscoped, uncharged},
 		KindFreeRemoval: {command(applyFreeRemoval), exempt, unscoped, uncharged},
+		KindMoveTree:    {command(applyMoveTree).needs(featureMoveTree), exempt, unscoped, uncharged},
 
 		KindDeleteEntries:    {command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
 		KindChangeGuard:      {command(applyChangeGuard), exempt, noInodes, uncharged},

@@ -174,7 +174,7 @@ func applyRemoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveTree, dst []byte) ([]
 	return dst, moveEntry(tx, &rec, &n, &dir, &e, &trash, removalName(c.Ino))
 }
 
-// moveEntry moves the entry e of from, which names n, to an unused name in another directory. It
+// moveEntry moves the entry e of from, which names n, to an unused name in to. It
 // stores the three inodes, and leaves n in its quota tree.
 func moveEntry(tx *fsm.Tx, rec *record, n, from *inode, e *slot, to *inode, name string) cluster.Errno {
 	deleteDirent(tx, from.Ino, e)

@@ -3,6 +3,7 @@ package volume
 import (
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"testing"
 
@@ -55,7 +56,8 @@ func (w *world) sealTree(dir cluster.Ino) {
 
 func (w *world) measureTrash() {
 	w.try("a large directory", w.removalOf(cluster.RootIno, "dir"))
-	top := w.fill("removed")
+	top := w.fill("moved")
+	w.run("", MoveTree{Ino: top, From: "/moved", To: "/removed"})
 	w.run("", w.removalOf(cluster.RootIno, "removed"))
 	w.try("", UndoRemoval{Ino: top, Dir: w.deep, Name: "back"})
 	w.try("in a deep directory", Create{Dir: w.deep, Name: "new", Type: cluster.TypeRegular, Gen: 1})
@@ -258,4 +260,69 @@ func TestPurgeVerifiesEachFile(t *testing.T) {
 		t.Error("the age of the unsealed file has not begun again")
 	}
 	w.check()
+}
+
+func (w *world) moveOf(from, to string, keep ...cluster.Ino) MoveTree {
+	e, _ := w.view.Lookup(w.view.DirAt(path.Dir(from)), path.Base(from))
+	return MoveTree{Ino: e.Ino, From: from, To: to, Keep: keep}
+}
+
+// A tree with a quota, a seal and a hard link in it moves to a full quota tree, whose children get quotas.
+func TestMoveBetweenQuotaTrees(t *testing.T) {
+	w := newMetered(t, 0)
+	dirs, left := w.mkdirs(cluster.RootIno, "home", "ana", "inner", "sealed"), w.mkdirs(cluster.RootIno, "left")[0]
+	w.must("a", writeZeros(w.add(dirs[3], "f", cluster.TypeRegular), 0, 10))
+	w.must("", Link{Ino: w.add(dirs[1], "linked", cluster.TypeRegular), Dir: dirs[0], Name: "stays"})
+	w.must("", SetQuota{Target: treeAt(dirs[0])})
+	w.must("", SetQuota{Target: treeAt(dirs[2])})
+	w.must("", SetQuota{Target: treeAt(left), Limits: Limits{Hard: Usage{Inodes: 1}}})
+	w.must("", SetQuota{Target: QuotaTarget{Kind: QuotaEachChild, ID: uint64(left)}, Limits: Limits{Hard: Usage{Bytes: 99}}})
+	w.countQuotas()
+	w.sealTree(dirs[3])
+	snapshot, move := w.snapshot("s"), w.moveOf("/home/ana", "/left/\xff")
+	if w.view.MoveNestsBeyond(dirs[1], left, 3) || !w.view.MoveNestsBeyond(dirs[1], left, 2) {
+		t.Error("the innermost file is not expected in three quota trees")
+	}
+	w.now += AtimeResolution
+	for range 2 {
+		w.must("", move)
+		if w.check(); w.view.DirAt("/left/\xff/inner") != dirs[2] || w.view.DirAt("/home/ana") != 0 || trashIno(w.view.Reader) != 0 {
+			t.Fatal("the move is incomplete, or has used the trash")
+		}
+	}
+	w.must("", w.moveOf("/left/\xff", "/left/ana"))
+	w.countQuotas()
+	home, moved := w.view.Quota(treeAt(dirs[0])), w.view.Quota(treeAt(dirs[1]))
+	if w.check(); home.Used.Bytes != 0 || moved.Used.Bytes != 10 || moved.Hard.Bytes != 99 || w.view.Quota(treeAt(left)).Used.Bytes != 10 {
+		t.Errorf("the old quota is %+v, and the tree's is %+v", home, moved)
+	}
+	past, _ := w.view.At(snapshot)
+	if arrived, _ := w.view.Arrival(dirs[1]); arrived < AtimeResolution || past.DirAt("/home/ana") != dirs[1] || !w.view.UnderSeal(dirs[3]) {
+		t.Errorf("the tree has arrived at %d, or has lost its snapshot or its seal", arrived)
+	}
+	w.replay()
+}
+
+func TestRefusedMoveChangesNothing(t *testing.T) {
+	w := newMetered(t, 0)
+	root := cluster.RootIno
+	tree, sealed, junction := w.mkdirs(root, "t", "x"), w.mkdirs(root, "s", "x"), w.mkdirs(root, "j", "x")
+	w.create("file")
+	w.sealTree(sealed[0])
+	w.must("", PinJunction{Junction{ID: 1, Path: "/j/x", Dirs: junction}})
+	w.refuses(w.moveOf("/t", "/file"), cluster.EEXIST)
+	w.refuses(w.moveOf("/t", "/t"), cluster.EEXIST)
+	w.refuses(w.moveOf("/t", "/t/x/y"), cluster.EINVAL)
+	w.refuses(w.moveOf("/t", "/missing/t"), cluster.ESTALE)
+	w.refuses(w.moveOf("/t", "/file/t"), cluster.ESTALE)
+	w.refuses(w.moveOf("/t", "/s/t"), cluster.EROFS)
+	w.refuses(w.moveOf("/t", "/j/x/t"), cluster.EPERM)
+	w.refuses(w.moveOf("/t", "/new", tree[1]), cluster.ECONFLICT)
+	w.refuses(w.moveOf("/s", "/new"), cluster.EROFS)
+	w.refuses(w.moveOf("/s/x", "/new"), cluster.EROFS)
+	w.refuses(w.moveOf("/j", "/new"), cluster.EPERM)
+	w.refuses(MoveTree{Ino: tree[1], From: "/t", To: "/new"}, cluster.ENOENT)
+	if w.check(); w.view.DirAt("/t/x") != tree[1] || w.view.EntryCount(root) != 4 || len(w.view.Removals()) > 0 {
+		t.Error("a refusal has moved something")
+	}
 }

@@ -192,6 +192,9 @@ type Endpoints struct {
 	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"covered:parent:FilePath parent:To"`
 	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin" on:"parent:FilePath"`
 
+	// MoveTree crosses quota trees, and returns before their usage is counted again.
+	MoveTree func(context.Context, MoveTreeRequest) error `route:"POST /v1/mv" role:"admin" on:"parent:FilePath parent:To"`
+
 	// Automatic deletions. ChangeDeletions returns the jobs that it has changed, as they were before.
 	ClusterPause    func(context.Context) (ClusterPause, error)                                        `route:"GET /v1/deletions/pause local" role:"read-only"`
 	SetClusterPause func(context.Context, ClusterPause) error                                          `route:"PUT /v1/deletions/pause local" role:"admin"`

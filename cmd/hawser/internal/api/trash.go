@@ -47,3 +47,9 @@ type RemovalRequest struct {
 	// To is another path in the same volume, at which UndoRemoval restores the tree.
 	To *FilePath `json:"to,omitempty"`
 }
+
+// A MoveTreeRequest moves a file, or a directory with everything in it, to an unused path in the same volume.
+type MoveTreeRequest struct {
+	FilePath
+	To FilePath `json:"to"`
+}

@@ -112,6 +112,8 @@ var oddJobs = []struct {
 		o.says("rm undo /main/home")
 	}},
 	{"rm", []string{"jobs/trashsize.go"}, func(o *oddTree) {
+		o.says("mv /main/home /main/left")
+		o.says("mv /main/left /main/home")
 		o.says("rm /main/home --yes")
 		o.says("rm undo /main/home")
 		o.wantTheses("/main/home")

@@ -35,7 +35,7 @@ func rmCommand() *cobra.Command {
 		if !strings.HasPrefix(c.args[0], "/") { // it may be a mistyped subcommand, or relative to a mount
 			return api.Removal{}, fmt.Errorf("%q is neither a subcommand nor a path that starts with a volume, such as /main/data: see `hawser rm --help`", c.args[0])
 		}
-		if slices.Contains(strings.Split(c.args[0], "/"), "..") || path.Base(c.args[0]) == "." {
+		if hasDots(c.args[0]) {
 			return api.Removal{}, fmt.Errorf("refusing to remove %q: give the path without dots as names", c.args[0])
 		}
 		req.FilePath, req.Keep = api.NewFilePath(c.args[0]), ifChanged(cmd, "keep-for", *keep)
@@ -59,6 +59,32 @@ func rmCommand() *cobra.Command {
 		}
 		return nil
 	})
+}
+
+func hasDots(name string) bool {
+	return slices.Contains(strings.Split(name, "/"), "..") || path.Base(name) == "."
+}
+
+func mvCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "mv PATH NEWPATH", Short: "Move a file or a whole tree at once, also between quota trees", Args: cobra.ExactArgs(2),
+		Long: "Give PATH a new path in the same volume, in one step that copies and replaces nothing. If NEWPATH ends with\n" +
+			"a slash, PATH moves into that directory and keeps its name. Quotas follow in the background.",
+		Example: "  hawser mv /main/home/ana /main/left/\n  hawser mv /main/projects/a/results /main/projects/b/results-of-a",
+	}
+	return withSocket(action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
+		for _, name := range c.args {
+			if !strings.HasPrefix(name, "/") || hasDots(name) {
+				return fmt.Errorf("%q is not a path that starts with a volume and has no dots as names, such as /main/data", name)
+			}
+		}
+		from, to := c.args[0], c.args[1]
+		if strings.HasSuffix(to, "/") {
+			to += path.Base(from)
+		}
+		err := c.MoveTree(ctx, api.MoveTreeRequest{FilePath: api.NewFilePath(from), To: api.NewFilePath(to)})
+		return c.announce(err, "moved %s to %s", bytename.Path(from), bytename.Path(to))
+	}))
 }
 
 func lossOfUndo(_ context.Context, c *call) []string {

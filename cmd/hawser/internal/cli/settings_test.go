@@ -214,7 +214,7 @@ var otherChanges = exemptions{
 	"It changes or removes a setting that another call makes.": `RemoveAddress DeleteVolume UndeleteVolume MoveVolume RemoveJunction
 		RemoveQuota Unseal SetRemote RemoveRemote RemoveKey RemoveLifecycleRule CancelBackup`,
 	"It is a step of another call.": `IndexParents IndexNames DiscardBackups MaintainBackups IncludeInBackup FenceKey`,
-	"It works on data or locks.": `RemoveTree UndoRemoval FreeRemoval CancelConversion Scrub BreakLocks BreakLock CloseFiles
+	"It works on data or locks.": `MoveTree RemoveTree UndoRemoval FreeRemoval CancelConversion Scrub BreakLocks BreakLock CloseFiles
 		CreateSnapshot DeleteSnapshot BeginRestore CancelRestore RollBack Warm CheckRemote VerifyBackups PruneBackups
 		BeginClusterRestore AdvanceClusterRestore CancelWarmUps`,
 	"Imports, migrations and standbys are neither dumped nor saved.": `BeginImport CancelImport BeginMigration CancelMigration

@@ -25,7 +25,7 @@ import (
 // maxKeepRemoved equals the limit of volumes.keep_removed.
 const maxKeepRemoved = 365 * 24 * time.Hour
 
-// trashService removes whole trees, and lists, restores and frees the removed ones.
+// trashService moves and removes whole trees, and lists, restores and frees the removed ones.
 type trashService struct {
 	member *member.Node
 	keep   time.Duration
@@ -173,29 +173,39 @@ const attachedStep = 4096
 
 // explainRemoval adds the cause and a remedy to the error of a RemoveTree. The seals in ended are not the cause.
 func explainRemoval(v *member.Volume, c *volume.RemoveTree, busy map[cluster.Ino]string, ended []volume.Seal, err error) error {
-	view, name := v.View(), "/"+v.Name()+c.Path
-	dir, errno := view.ObstacleBesides(c.Ino, slices.Sorted(maps.Keys(busy)), ended)
+	name := "/" + v.Name() + c.Path
+	switch {
+	case errors.Is(err, cluster.ENOSPC) && len(v.View().Removals()) >= volume.MaxRemovals:
+		return cluster.ENOSPC.Errorf("volume %s holds %d removed trees, which is the limit: see `hawser rm list` and `hawser rm free`", v.Name(), volume.MaxRemovals)
+	case errors.Is(err, cluster.EEXIST):
+		return cluster.EEXIST.Errorf("another hard link of %q is removed and not freed yet: see `hawser rm list` and `hawser rm free`", name)
+	}
+	return explainObstacle(v, "remove", name, c.Ino, busy, ended, err)
+}
+
+// explainObstacle explains the errors that a removal and a move have in common. The tree's root top is at name.
+func explainObstacle(v *member.Volume, verb, name string, top cluster.Ino, busy map[cluster.Ino]string, ended []volume.Seal, err error) error {
+	view := v.View()
+	dir, errno := view.ObstacleBesides(top, slices.Sorted(maps.Keys(busy)), ended)
 	obstacle := "/" + v.Name() + view.DirPaths([]cluster.Ino{dir})[dir]
 	_, mirror := view.Mirror()
 	switch {
 	case errors.Is(err, cluster.ENOENT):
 		return cluster.ENOENT.Errorf("%q was moved or removed meanwhile", name)
-	case errors.Is(err, cluster.ENOSPC) && len(view.Removals()) >= volume.MaxRemovals:
-		return cluster.ENOSPC.Errorf("volume %s holds %d removed trees, which is the limit: see `hawser rm list` and `hawser rm free`", v.Name(), volume.MaxRemovals)
-	case errors.Is(err, cluster.EEXIST):
-		return cluster.EEXIST.Errorf("another hard link of %q is removed and not freed yet: see `hawser rm list` and `hawser rm free`", name)
 	case errors.Is(err, cluster.EROFS) && mirror:
 		return cluster.EROFS.Errorf("volume %s is read-only while it is restored or follows backups", v.Name())
 	case errors.Is(err, cluster.EROFS) && errno == cluster.EROFS:
-		return errno.Errorf("cannot remove %q, because %q is sealed: run `hawser dataset unseal` first", name, obstacle)
+		return errno.Errorf("cannot %s %q, because %q is sealed: run `hawser dataset unseal` first", verb, name, obstacle)
+	case errors.Is(err, cluster.EROFS):
+		return cluster.EROFS.Errorf("cannot %s %q, because it or a directory that would change is sealed: see `hawser dataset list`", verb, name)
 	case errors.Is(err, cluster.EPERM):
-		return cluster.ECONFLICT.Errorf("cannot remove %q, because it is or contains a junction: run `hawser junction remove` first", name)
+		return cluster.ECONFLICT.Errorf("cannot %s %q, because it is or contains a junction: run `hawser junction remove` first", verb, name)
 	case errors.Is(err, cluster.ELOOP):
 		return cluster.ELOOP.Errorf("cannot tell whether %q contains %q, which is exported or sealed: it is nested too deeply", name, obstacle)
 	case errors.Is(err, cluster.ECONFLICT) && busy[dir] != "":
-		return cluster.ECONFLICT.Errorf("cannot remove %q, because %q %s", name, obstacle, busy[dir])
+		return cluster.ECONFLICT.Errorf("cannot %s %q, because %q %s", verb, name, obstacle, busy[dir])
 	case errors.Is(err, cluster.ECONFLICT):
-		return cluster.ECONFLICT.Errorf("cannot remove %q while a snapshot is being restored into it: see `hawser snapshot list`", name)
+		return cluster.ECONFLICT.Errorf("cannot %s %q while a snapshot is being restored into it: see `hawser snapshot list`", verb, name)
 	}
 	return err
 }
@@ -274,7 +284,7 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	_, rest := splitVolume(req.Exact())
 	from, to := "/"+rest, "/"+rest
 	if req.To != nil {
-		to, err = undoDestination(v, from, req.To.Exact())
+		to, err = checkDestination(v, r.Ino, from, req.To.Exact())
 		if err != nil {
 			return api.Removal{}, err
 		}
@@ -307,20 +317,60 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	return describeRemoval(v, &r), err
 }
 
-// undoDestination checks the path at which an undo is to restore what was at from, and returns it without its volume.
-func undoDestination(v *member.Volume, from, to string) (string, error) {
+// checkDestination checks the path to which a move or an undo is to bring the inode top, which is or was at from.
+// It returns that path without its volume.
+func checkDestination(v *member.Volume, top cluster.Ino, from, to string) (string, error) {
 	vol, rest := splitVolume(to)
 	if vol != v.Name() || rest == "" {
-		return "", cluster.EXDEV.Errorf("%q is not a path below /%s: a tree can only be restored in its own volume", to, v.Name())
+		return "", cluster.EXDEV.Errorf("%q is not a path below /%s: a tree cannot leave its volume", to, v.Name())
 	}
 	if rule, ok := lifecycle.ThreatToMoved(v.View(), from, "/"+rest); ok {
 		kind := "lifecycle"
 		if rule.Purges() {
 			kind = "purge"
 		}
-		return "", cluster.ECONFLICT.Errorf("the %s rule of %q would delete the old files of the tree: restore it outside that directory", kind, "/"+vol+rule.Dir)
+		return "", cluster.ECONFLICT.Errorf("the %s rule of %q would delete the old files of the tree: choose a path outside that directory", kind, "/"+vol+rule.Dir)
+	}
+	if v.View().MoveNestsBeyond(top, v.View().DirAt(path.Dir("/"+rest)), api.MaxQuotaNesting) {
+		return "", cluster.EINVAL.Errorf("more than %d quotas would nest at %q: remove one above it or in the tree (see `hawser quota list`)", api.MaxQuotaNesting, to)
 	}
 	return "/" + rest, api.CheckDirectoryName(path.Base(rest))
+}
+
+// MoveTree gives a file or tree another path in its volume. It replaces nothing.
+func (svc *trashService) MoveTree(ctx context.Context, req api.MoveTreeRequest) error {
+	name := path.Clean("/" + req.Exact())
+	_, rest := splitVolume(name)
+	if rest == "" {
+		return cluster.EINVAL.Errorf("%q is not below the root of a volume: give a path such as /main/data", name)
+	}
+	v, a, err := Lookup(ctx, svc.member, name)
+	if err != nil {
+		return err
+	}
+	to, err := checkDestination(v, a.Ino, "/"+rest, req.To.Exact())
+	if err != nil {
+		return err
+	}
+	if max(len(rest)+1, len(to)) > volume.MaxRemovalPath {
+		return cluster.ENAMETOOLONG.Errorf("a path is longer than %d bytes", volume.MaxRemovalPath)
+	}
+	busy, err := svc.busyDirs(ctx, v, a.Ino)
+	if err != nil {
+		return err
+	}
+	err = v.Commit(ctx, volume.MoveTree{Ino: a.Ino, From: "/" + rest, To: to, Keep: slices.Sorted(maps.Keys(busy))})
+	switch newName := "/" + v.Name() + to; {
+	case err == nil:
+		return nil
+	case errors.Is(err, cluster.EEXIST):
+		return cluster.EEXIST.Errorf("%q exists, and a move replaces nothing: choose a new name, or end a directory's path with a slash", newName)
+	case errors.Is(err, cluster.ESTALE):
+		return cluster.ENOENT.Errorf("there is no directory %q", path.Dir(newName))
+	case errors.Is(err, cluster.EINVAL) && isWithin(newName, name):
+		return cluster.EINVAL.Errorf("cannot move %q into itself", name)
+	}
+	return explainObstacle(v, "move", name, a.Ino, busy, v.View().Seals(), err)
 }
 
 // FreeRemoval ends the time in which a removal can be undone. The volume's leader then frees it.

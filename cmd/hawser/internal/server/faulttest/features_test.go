@@ -48,7 +48,7 @@ var features = []feature{
 	{name: "standby", actions: []action{updateStandby, updateStandby, promoteStandby}, remove: removeStandby},
 	{name: "junctions", actions: []action{addJunction, addJunction, useJunction, useJunction, scanTree, snapshotTree, scheduleTree, sealTree, backUpTree, removeJunction}, remove: removeGuest},
 	{name: "encryption", actions: []action{rotateKey, removeKeys, resumeBackups}, setUp: useNewKey, remove: checkEncrypted},
-	{name: "rm", actions: []action{rmEntry, rmEntry, undoRm}, remove: freeRemoved},
+	{name: "rm", actions: []action{rmEntry, rmEntry, undoRm, mvEntry}, remove: freeRemoved},
 	{name: "scans", actions: []action{scanEntry, scanEntry}},
 	{name: "purge", actions: []action{purgeScratch}, remove: removeScratch},
 	{name: "undo", actions: []action{purgeAndUndo}, remove: removeNetted},

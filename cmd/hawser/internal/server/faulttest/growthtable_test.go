@@ -360,6 +360,8 @@ func (g *grown) treeRows() []growthRow {
 		grows(byChange, "RemoveTree, Removals, measuring removed trees", removing,
 			polling(a.Removals, restored.Path, func(all []api.Removal) bool { return len(all) == 1 && all[0].Size != nil })),
 		grows(constant, "UndoRemoval", asking(a.UndoRemoval, api.RemovalRequest{FilePath: restored})),
+		grows(constant, "MoveTree", telling(a.MoveTree, api.MoveTreeRequest{FilePath: restored, To: api.NewFilePath("/main/away")}),
+			telling(a.MoveTree, api.MoveTreeRequest{FilePath: api.NewFilePath("/main/away"), To: restored})),
 		grows(byChange, "FreeRemoval, freeing removed trees", removing, asking(a.FreeRemoval, api.RemovalRequest{FilePath: restored}),
 			polling(a.Removals, restored.Path, func(all []api.Removal) bool { return len(all) == 0 })),
 		grows(byChange, "Seal, Dataset, sealing", asking(a.Seal, work.Path), g.awaitingState(work.Path, api.DatasetSealed)),

@@ -1,6 +1,7 @@
 package faulttest
 
 import (
+	"context"
 	"fmt"
 	"path"
 	"slices"
@@ -75,6 +76,29 @@ func undoRm(w *world) bool {
 	administer(w, w.admin().UndoRemoval, req, cluster.ENOENT)
 	w.live[to] = w.removed[name]
 	delete(w.removed, name)
+	return true
+}
+
+// mvEntry moves an entry to an area without a rule, with `hawser mv`. Like rmEntry, it spares hard links and imported files.
+func mvEntry(w *world) bool {
+	name, e := w.someEntry(func(e *entry) bool { return e.dataset == nil && !e.sealed && !w.live.sharesFiles(e) })
+	area := w.someArea()
+	if e == nil || name == w.junction || w.rules[area] {
+		return false
+	}
+	for _, f := range e.files {
+		if f.imported {
+			return false
+		}
+	}
+	to := w.newEntryName(area)
+	w.note("mv %s to %s", name, to)
+	req := api.MoveTreeRequest{FilePath: api.NewFilePath(inMain(name)), To: api.NewFilePath(inMain(to))}
+	administer(w, func(ctx context.Context, req api.MoveTreeRequest) (struct{}, error) {
+		return struct{}{}, w.admin().MoveTree(ctx, req)
+	}, req, cluster.ENOENT)
+	w.forget(name)
+	w.live[to] = e
 	return true
 }
 

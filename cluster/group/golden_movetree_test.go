@@ -21,7 +21,7 @@ func movedTreeCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
 	limited, tree := l.create(cluster.RootIno, "limited", cluster.TypeDirectory), l.create(cluster.RootIno, "tree", cluster.TypeDirectory)
 	l.create(tree, "a", cluster.TypeRegular)
-	l.add(volume.SwapQuota{Target: volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(limited)}})
+	l.add(volume.AtPath{Path: "/limited", Dir: limited, Command: volume.SwapQuota{Target: volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(limited)}}})
 	l.add(volume.MoveTree{Ino: tree, From: "/tree", To: "/limited/moved", Keep: []cluster.Ino{cluster.RootIno}})
 	l.add(volume.CountQuotas{})
 	return l.commands

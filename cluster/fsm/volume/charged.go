@@ -46,9 +46,9 @@ func extractCharge(_ View, body []byte) cluster.Ino {
 	return cmp.Or(c.Dir, c.Update.Ino)
 }
 
-// innerCharge is the charged inode of the command in an IfUnchanged.
-func innerCharge(v View, body []byte) cluster.Ino {
-	inner := decodeBody[IfUnchanged](body).Command
+// charge is the charged inode of the inner command.
+func (unwrap innerCommand) charge(v View, body []byte) cluster.Ino {
+	inner := unwrap(body)
 	if inner == nil {
 		return 0
 	}

@@ -87,9 +87,9 @@ func restoreGrowth(v View, body []byte) growth {
 
 func indexGrowth(v View, _ []byte) growth { return refusedIf(!v.NamesIndexed()) }
 
-// innerGrowth is the growth of the command in an IfUnchanged.
-func innerGrowth(v View, body []byte) growth {
-	inner := decodeBody[IfUnchanged](body).Command
+// growth is the growth of the inner command.
+func (unwrap innerCommand) growth(v View, body []byte) growth {
+	inner := unwrap(body)
 	if inner == nil {
 		return growthNone
 	}

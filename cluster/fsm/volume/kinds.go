@@ -82,7 +82,8 @@ const (
 	KindDequeueCold    fsm.Kind = 90
 	KindFenceKey       fsm.Kind = 91
 	KindMoveTree       fsm.Kind = 92
-	// 93 to 95 are free.
+	KindAtPath         fsm.Kind = 93 | byteNames
+	// 94 and 95 are free.
 	KindImportObjects fsm.Kind = 96
 	KindPruneImport   fsm.Kind = 97
 	KindRecordSums    fsm.Kind = 98

@@ -147,7 +147,8 @@ func commandRows() [256]row {
 		KindMigrate:     {command(applyMigrate), grows, unscoped, migrateCharge},
 		KindForgetNotes: {command(applyForgetNotes), noGrowth, noInodes, uncharged},
 
-		KindIfUnchanged:  {command(applyIfUnchanged), innerGrowth, unscoped, innerCharge},
+		KindIfUnchanged:  {command(applyIfUnchanged), inIfUnchanged.growth, unscoped, inIfUnchanged.charge},
+		KindAtPath:       {command(applyAtPath).needs(FeatureAtPath), inAtPath.growth, unscoped, inAtPath.charge},
 		KindPinSnapshots: {command(applyPinSnapshots), exempt, unscoped, uncharged},
 
 		KindRemoveTree:  {command(applyRemoveTree), exempt, unscoped, uncharged},

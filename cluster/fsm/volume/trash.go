@@ -2,10 +2,12 @@ package volume
 
 import (
 	"encoding/binary"
+	"path"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
+	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
 // RemoveTree takes a tree out of the namespace by moving its root into the trash. UndoRemoval
@@ -49,6 +51,18 @@ type Removal struct {
 func (r *Removal) Dir() cluster.Ino {
 	ino, _ := binary.Uvarint(r.ancestors)
 	return max(cluster.Ino(ino), cluster.RootIno)
+}
+
+// RemovalOrigin returns the longest part of r.Path that still leads to a directory in which the tree was. If
+// the directories of that path have been replaced, the result is "/".
+func (v View) RemovalOrigin(r *Removal) string {
+	dir := path.Dir(r.Path)
+	for d := codec.NewDec(r.ancestors); d.Len() > 0 && d.Err() == nil; dir = path.Dir(dir) {
+		if v.DirAt(dir) == cluster.Ino(d.Uvarint()) {
+			return dir
+		}
+	}
+	return "/"
 }
 
 // EventRemovals reports a removal that is new, or has begun to be freed.

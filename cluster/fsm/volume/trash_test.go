@@ -58,6 +58,7 @@ func (w *world) measureTrash() {
 	w.try("a large directory", w.removalOf(cluster.RootIno, "dir"))
 	top := w.fill("moved")
 	w.run("", MoveTree{Ino: top, From: "/moved", To: "/removed"})
+	w.run("", AtPath{"/removed", top, Create{Dir: top, Name: "\xff", Type: cluster.TypeDirectory, Gen: 1}})
 	w.run("", w.removalOf(cluster.RootIno, "removed"))
 	w.try("", UndoRemoval{Ino: top, Dir: w.deep, Name: "back"})
 	w.try("in a deep directory", Create{Dir: w.deep, Name: "new", Type: cluster.TypeRegular, Gen: 1})
@@ -325,4 +326,32 @@ func TestRefusedMoveChangesNothing(t *testing.T) {
 	if w.check(); w.view.DirAt("/t/x") != tree[1] || w.view.EntryCount(root) != 4 || len(w.view.Removals()) > 0 {
 		t.Error("a refusal has moved something")
 	}
+}
+
+// Each command was prepared for /in/dir, and is applied after that directory has moved away and been replaced.
+func TestRenameCannotRedirectACommandAtAPath(t *testing.T) {
+	w := newMetered(t, 0)
+	dirs := w.mkdirs(cluster.RootIno, "in", "dir", "child")
+	dir, removed := dirs[1], w.create("removed")
+	w.must("", w.removalOf(cluster.RootIno, "removed"))
+	inner := []fsm.Body{
+		Create{Dir: dir, Name: "new", Type: cluster.TypeDirectory, Gen: 1},
+		SetAttr{Ino: dir, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}},
+		SetClass{Ino: dir, Class: w.attrOf(dir).Class},
+		SwapQuota{Target: treeAt(dir)},
+		RemoveQuota{Target: treeAt(dir)},
+		w.removalOf(dir, "child"),
+		UndoRemoval{Ino: removed, Dir: dir, Name: "back"},
+	}
+	w.must("", w.moveOf("/in/dir", "/out"))
+	w.mkdirs(dirs[0], "dir")
+	for _, c := range inner {
+		w.refuses(AtPath{"/in/dir", dir, c}, cluster.ESTALE)
+		w.must("", AtPath{"/out", dir, c})
+	}
+	w.countQuotas()
+	if w.check(); w.attrOf(dir).UID != 7 || w.view.EntryCount(dir) != 2 || w.view.DirAt("/out/child") != 0 {
+		t.Errorf("the commands have left %+v", w.attrOf(dir))
+	}
+	w.replay()
 }

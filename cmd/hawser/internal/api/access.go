@@ -8,9 +8,9 @@ import (
 
 // An access says which tokens may make a call. It is the parsed tag "role" of Endpoints.
 type access struct {
-	admin, readOnly, csi bool
-	scan                 bool // see gateway.scans
-	unconfirmed          bool // see Grant.Unconfirmed
+	admin, readOnly, csi, tree bool
+	scan                       bool // see gateway.scans
+	unconfirmed                bool // see Grant.Unconfirmed
 }
 
 // parseAccess parses the tag "role", and checks it against the rest of the route.
@@ -29,6 +29,8 @@ func (r *Route) parseAccess(tag string) (a access, _ error) {
 		switch {
 		case option == "csi" && a.admin:
 			a.csi = true
+		case option == "tree" && a.admin:
+			a.tree = true
 		case option == "scan" && a.readOnly:
 			a.scan = true
 		case option == "unconfirmed" && a.readOnly:
@@ -44,12 +46,14 @@ func (r *Route) parseAccess(tag string) (a access, _ error) {
 		return a, errors.New("the role read-only cannot start a stream, which reports on a scan or other long work")
 	case a.csi != (&claimScope{}).handler(r).IsValid():
 		return a, errors.New("it must have both the role csi and a method in claimScope, or neither")
+	case a.tree && r.local && !(&treeScope{}).method(r).IsValid():
+		return a, errors.New("a local call of the role tree needs a method in treeScope, because the table does not know its paths")
 	}
 	return a, nil
 }
 
-// allows reports whether a role may make a call. The requests of RoleCSI must also pass the
-// checks of claimScope.
+// allows reports whether a role may make a call. The requests of RoleCSI and RoleTree must also
+// pass the checks of claimScope and treeScope.
 func (role Role) allows(r *Route) bool {
 	switch role {
 	case RoleAdmin:
@@ -58,6 +62,8 @@ func (role Role) allows(r *Route) bool {
 		return r.access.readOnly
 	case RoleCSI:
 		return r.access.csi
+	case RoleTree:
+		return r.access.tree
 	}
 	return false
 }

@@ -38,6 +38,7 @@ func TestEndpointNeedsAValidRole(t *testing.T) {
 		{"New", plain, `route:"GET /v1/new local" role:"admin scan"`, false},
 		{"New", stream, `route:"GET /v1/new local" role:"read-only"`, false},
 		{"New", plain, `route:"GET /v1/new local" role:"admin csi"`, false},
+		{"New", plain, `route:"GET /v1/new local" role:"admin tree"`, false},
 		{"SetQuota", plain, `route:"PUT /v1/new local" role:"admin"`, false},
 		{"SetQuota", plain, `route:"PUT /v1/new local" role:"none csi"`, false},
 	} {

@@ -99,25 +99,16 @@ func CheckClaimRule(rule string) error {
 // component .snapshot or junction. The server follows no symbolic link, so the path's text decides
 // which directory it names. The token's paths themselves can be created and read but not
 // changed, so an administrator's quota on them limits the token.
-type claimScope struct {
-	server  *Endpoints
-	roots   []string
-	resolve func(name string) string
-	// refuse records a refusal and returns its error.
-	refuse func(format string, args ...any) error
-}
+type claimScope struct{ pathScope }
 
 // handler returns the method for a route, or the zero Value if the role may not use it.
 func (s *claimScope) handler(r *Route) reflect.Value { return reflect.ValueOf(s).MethodByName(r.Name) }
 
 func (s *claimScope) checkPath(name string, depths ...int) error {
-	switch {
-	case !depthIn(s.roots, name, depths...):
+	if !depthIn(s.roots, name, depths...) {
 		return s.refuse("may not make this call for %.200q: it is limited to the claims in %s", name, strings.Join(s.roots, ", "))
-	case s.resolve(name) != name:
-		return s.refuse("may not use %.200q, which is behind a junction", name)
 	}
-	return nil
+	return s.checkJunctions(name)
 }
 
 // confine refuses a call if a path that the endpoint table knows of is neither in one of the
@@ -195,10 +186,7 @@ func (s *claimScope) SetClass(ctx context.Context, c Class) (Class, error) {
 	if err := s.checkPath(c.Path, atClaim, inClaim); err != nil {
 		return Class{}, err
 	}
-	if c.Tier != (Tier{}) { // its bucket lies outside the token's paths
-		return Class{}, s.refuse("may not choose a remote")
-	}
-	return s.server.SetClass(ctx, c)
+	return s.setClass(ctx, c)
 }
 
 func (s *claimScope) checkQuota(req QuotaRequest) error {

@@ -43,6 +43,7 @@ import (
 // These words may follow:
 //
 //	csi          Tokens of RoleCSI too, within the limits of claimScope's method of the same name.
+//	tree         Tokens of RoleTree too, within the limits of treeScope. The tag "on" must list every path.
 //	scan         The call can read a whole tree or volume, so the tokens of RoleReadOnly take turns.
 //	unconfirmed  A node answers even if it cannot learn whether the token has been revoked.
 //
@@ -170,30 +171,30 @@ type Endpoints struct {
 
 	// Trees that span junctions. The commands repeat their calls for each of TreeVolumes, and a
 	// backup job calls IncludeInBackup for each volume in a junction.
-	TreeVolumes     func(ctx context.Context, path string) ([]TreeVolume, error)                        `route:"GET /v1/junctions/volumes local" role:"read-only" query:"path"`
+	TreeVolumes     func(ctx context.Context, path string) ([]TreeVolume, error)                        `route:"GET /v1/junctions/volumes local" role:"read-only tree" query:"path"`
 	IncludeInBackup func(context.Context, backup.Inclusion) error                                       `route:"POST /v1/backups/include" role:"admin" on:"volume:Volume"`
 	BackupJunctions func(ctx context.Context, location string, number uint64) (backup.Junctions, error) `route:"GET /v1/backups/junctions" role:"read-only" query:"location backup" on:"any"`
 	InnerBackups    func(ctx context.Context, location string) ([]string, error)                        `route:"GET /v1/backups/inner" role:"read-only" query:"location" on:"any"`
 
 	// Directories. Directory returns nil if nothing is at the path, and ENOTDIR for another
 	// type of file. CreateDirectory leaves an existing directory unchanged.
-	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" role:"read-only csi" query:"path" on:"path"`
-	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory" role:"admin" on:"FilePath"`
-	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" role:"admin csi" on:"parent:FilePath"`
+	Directory       func(ctx context.Context, path string) (*Directory, error) `route:"GET /v1/directory" role:"read-only csi tree" query:"path" on:"path"`
+	SetPermissions  func(context.Context, DirectoryRequest) error              `route:"PUT /v1/directory" role:"admin tree" on:"FilePath"`
+	CreateDirectory func(context.Context, DirectoryRequest) error              `route:"POST /v1/directory" role:"admin csi tree" on:"parent:FilePath"`
 
 	// Scans of any tree. They stream their results, and end with their requests.
-	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" role:"admin" query:"path=Path depth=Depth by=By top=Top omit_covered=OmitCovered" events:"usage" on:"path"`
-	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" role:"admin" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs omit_covered=OmitCovered root_name=RootName" events:"found" on:"path"`
+	ScanUsage func(context.Context, UsageRequest, func(UsageEvent)) (UsageRow, error)  `route:"GET /v1/usage/scan" role:"admin tree" query:"path=Path depth=Depth by=By top=Top omit_covered=OmitCovered" events:"usage" on:"path"`
+	Find      func(context.Context, FindRequest, func(FindEvent)) (FindSummary, error) `route:"GET /v1/find" role:"admin tree" query:"path=Path name=Names type=Types min_size=MinSize max_size=MaxSize uid=UID gid=GID max_depth=MaxDepth modified_after=ModifiedAfter modified_before=ModifiedBefore accessed_after=AccessedAfter accessed_before=AccessedBefore attrs=Attrs omit_covered=OmitCovered root_name=RootName" events:"found" on:"path"`
 
 	// Removed trees. RemoveTree and FreeRemoval return before any file is freed. An empty path
 	// lists the removals of all volumes.
-	RemoveTree  func(context.Context, RemoveTreeRequest) (Removal, error) `route:"POST /v1/rm" role:"admin csi" on:"parent:FilePath"`
-	Removals    func(ctx context.Context, path string) ([]Removal, error) `route:"GET /v1/rm" role:"read-only" query:"path" on:"path pools partial"`
-	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin" on:"covered:parent:FilePath parent:To"`
-	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin" on:"parent:FilePath"`
+	RemoveTree  func(context.Context, RemoveTreeRequest) (Removal, error) `route:"POST /v1/rm" role:"admin csi tree" on:"parent:FilePath"`
+	Removals    func(ctx context.Context, path string) ([]Removal, error) `route:"GET /v1/rm" role:"read-only tree" query:"path" on:"path pools partial"`
+	UndoRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/undo" role:"admin tree" on:"covered:parent:FilePath parent:To"`
+	FreeRemoval func(context.Context, RemovalRequest) (Removal, error)    `route:"POST /v1/rm/free" role:"admin tree" on:"parent:FilePath"`
 
 	// MoveTree crosses quota trees, and returns before their usage is counted again.
-	MoveTree func(context.Context, MoveTreeRequest) error `route:"POST /v1/mv" role:"admin" on:"parent:FilePath parent:To"`
+	MoveTree func(context.Context, MoveTreeRequest) error `route:"POST /v1/mv" role:"admin tree" on:"parent:FilePath parent:To"`
 
 	// Automatic deletions. ChangeDeletions returns the jobs that it has changed, as they were before.
 	ClusterPause    func(context.Context) (ClusterPause, error)                                        `route:"GET /v1/deletions/pause local" role:"read-only"`
@@ -204,8 +205,8 @@ type Endpoints struct {
 
 	// Classes. ClassRoots reads every inode to list the directories whose class differs from
 	// their parent's. CheckClass validates a class and ignores its path.
-	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" role:"read-only csi" query:"path" on:"path"`
-	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class" role:"admin csi" on:"Path"`
+	Class            func(ctx context.Context, path string) (Class, error)        `route:"GET /v1/class" role:"read-only csi tree" query:"path" on:"path"`
+	SetClass         func(context.Context, Class) (Class, error)                  `route:"PUT /v1/class" role:"admin csi tree" on:"Path"`
 	ClassRoots       func(ctx context.Context, volume string) ([]FilePath, error) `route:"GET /v1/class/roots" role:"read-only scan" query:"volume" on:"volume:volume"`
 	CheckClass       func(context.Context, Class) (ClassCheck, error)             `route:"POST /v1/class/check readonly" role:"read-only" on:"any"`
 	Conversions      func(context.Context) ([]Conversion, error)                  `route:"GET /v1/conversions" role:"read-only" on:"pools partial"`
@@ -232,11 +233,11 @@ type Endpoints struct {
 
 	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.
-	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi" query:"path=Path kind=Kind id=ID" on:"path"`
-	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" role:"admin csi" on:"Path"`
-	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin" on:"covered:Path"`
-	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" role:"read-only" query:"path" on:"path pools partial"`
-	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" role:"read-only" query:"path" on:"path"`
+	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi tree" query:"path=Path kind=Kind id=ID" on:"path"`
+	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" role:"admin csi tree" on:"Path"`
+	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin tree" on:"covered:Path"`
+	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" role:"read-only tree" query:"path" on:"path pools partial"`
+	DiskUsage   func(ctx context.Context, path string) (DiskUsage, error) `route:"GET /v1/usage" role:"read-only tree" query:"path" on:"path"`
 
 	// Snapshots. An empty volume means all volumes, and an empty "to" means the live files.
 	// BeginRestore and DeleteSnapshot continue in the background. DiffSnapshots is a scan.

@@ -122,8 +122,12 @@ func (g *gateway) authorize(w http.ResponseWriter, r *http.Request, route *Route
 		h.Set(tokenNameHeader, token.Name)
 		h.Set(clientAddressHeader, r.RemoteAddr)
 		h.Set(commandHeader, caller.Command)
+		if token.Role == RoleTree {
+			h.Set(noJunctionsHeader, "1")
+		}
 		return nil
 	}}
+	paths := pathScope{roots: token.Paths, resolve: grant.Resolve, refuse: refuse}
 	switch {
 	case !route.access.admin:
 		answer(w, nil, refuse("may not make this call, and no token may: run the command on a node"))
@@ -132,7 +136,11 @@ func (g *gateway) authorize(w http.ResponseWriter, r *http.Request, route *Route
 	case grant.Unconfirmed && !route.access.unconfirmed:
 		answer(w, nil, cluster.EAGAIN.Errorf("this node cannot verify tokens, because it cannot reach the leader of group 0: see `hawser health`, or use another node"))
 	case token.Role == RoleCSI:
-		scope := &claimScope{roots: token.Paths, resolve: grant.Resolve, refuse: refuse}
+		scope := &claimScope{paths}
+		scope.server = newClient(g.Socket, socket).Intercept(scope.confine)
+		route.serve(scope.handler(route), w, r)
+	case token.Role == RoleTree:
+		scope := &treeScope{paths}
 		scope.server = newClient(g.Socket, socket).Intercept(scope.confine)
 		route.serve(scope.handler(route), w, r)
 	default:

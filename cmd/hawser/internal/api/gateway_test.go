@@ -113,6 +113,7 @@ func TestTokenLimitsOfEveryEndpoint(t *testing.T) {
 		RoleAdmin:           func(r *Route) bool { return r.access.admin },
 		RoleReadOnly:        func(r *Route) bool { return r.access.readOnly },
 		RoleCSI:             func(r *Route) bool { return r.Name == "VolumeAddresses" || r.Name == "ClaimPaths" }, // the requests name no claim
+		RoleTree:            func(r *Route) bool { return r.Name == "Quotas" || r.Name == "Removals" },            // they list the token's paths
 		"admin-unconfirmed": func(r *Route) bool { return r.Name == "Status" },
 		"future-role":       func(*Route) bool { return false },
 		"revoked":           func(*Route) bool { return false },
@@ -164,7 +165,7 @@ func TestNoTokenReadsSecrets(t *testing.T) {
 		seen := map[reflect.Type]bool{}
 		fields := append(secretFields(r.result, seen), secretFields(r.event, seen)...)
 		// The list of tokens has the field, but the server does not have the secrets.
-		if len(fields) > 0 && (RoleAdmin.allows(r) && r.Name != "APITokens" || RoleReadOnly.allows(r) || RoleCSI.allows(r)) {
+		if len(fields) > 0 && (RoleAdmin.allows(r) && r.Name != "APITokens" || RoleReadOnly.allows(r) || RoleCSI.allows(r) || RoleTree.allows(r)) {
 			t.Errorf(`%s returns %v: give it role:"none"`, r.Name, fields)
 		}
 	}

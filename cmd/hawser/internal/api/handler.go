@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -58,6 +59,9 @@ func (r *Route) serve(fn reflect.Value, w http.ResponseWriter, req *http.Request
 	ctx := req.Context()
 	if req.Header.Get(partialHeader) != "" {
 		ctx = AllowPartial(ctx, func(reason string) { w.Header().Add(missingHeader, bytename.Printable(reason)) })
+	}
+	if req.Header.Get(noJunctionsHeader) != "" {
+		ctx = context.WithValue(ctx, noJunctionsKey{}, true)
 	}
 	args = append([]reflect.Value{reflect.ValueOf(ctx)}, args...)
 	if r.event == nil {

@@ -18,7 +18,7 @@ func TestRolesAreReviewed(t *testing.T) {
 	reviewed := strings.Split(strings.TrimSpace(string(text)), "\n")
 	var allowed []string
 	for _, r := range Routes {
-		for _, role := range []Role{RoleReadOnly, RoleAdmin, RoleCSI} {
+		for _, role := range Roles {
 			if role.allows(r) {
 				allowed = append(allowed, fmt.Sprintf("%s %s %s", role, r.Method, r.Path))
 			}

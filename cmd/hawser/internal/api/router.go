@@ -92,6 +92,10 @@ func (rt *Router) byPlace(ctx context.Context, c *Call, places []place) error {
 	if places[0].pool {
 		return rt.inNamedPool(ctx, c, layout, pathIn(places[0].in(c.args)))
 	}
+	behindJunction := func(name string) bool { return layout.Resolve(name) != name }
+	if ctx.Value(noJunctionsKey{}) != nil && slices.ContainsFunc(c.Paths(), behindJunction) {
+		return cluster.EACCES.Errorf("the token may not use a path that is behind a junction")
+	}
 	typed := path.Clean("/" + pathIn(places[0].in(c.args)))
 	first := c.resolve(places[0], layout)
 	for _, p := range places[1:] {

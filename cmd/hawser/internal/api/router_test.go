@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"path"
 	"reflect"
 	"slices"
@@ -315,4 +316,20 @@ func TestPanicOfHandlerReachesCaller(t *testing.T) {
 		}
 	}()
 	_, _ = NewRouter(labNode{poolLab: l, pool: "a"}, l.handlers["a"]).Endpoints().Volumes(t.Context())
+}
+
+// The gateway may have checked a token's path before the junction was added.
+func TestRouterFollowsNoJunctionForATreeToken(t *testing.T) {
+	l := newPoolLab(t, func(string, *Endpoints) {})
+	c := l.client(false)
+	c.http.Transport = headerTransport{c.http.Transport, func(h http.Header) error {
+		h.Set(noJunctionsHeader, "1")
+		return nil
+	}}
+	for to, want := range map[string]error{"/va/b": nil, "/va/junction/b": cluster.EACCES} {
+		if err := c.MoveTree(t.Context(), MoveTreeRequest{NewFilePath("/va/a"), NewFilePath(to)}); !errors.Is(err, want) {
+			t.Errorf("a move to %s: got %v, want %v", to, err, want)
+		}
+	}
+	l.wantCalls("the moves", "a /va/a /va/b")
 }

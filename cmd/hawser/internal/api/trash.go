@@ -25,6 +25,8 @@ type Removal struct {
 	FreedBytes uint64 `json:"freed_bytes"`
 	// Size is missing until the volume's leader has counted the tree.
 	Size *RemovalSize `json:"size,omitempty"`
+	// Origin is the innermost directory of the path that has been neither moved nor replaced since the removal. Only lists have it.
+	Origin FilePath `json:"origin,omitzero"`
 	// Automatic means that it holds what a migration or a rule has deleted below the path.
 	Automatic bool `json:"automatic,omitempty"`
 	// Restored is how many of those entries an undo has brought back.

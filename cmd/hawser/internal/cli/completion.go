@@ -38,7 +38,7 @@ var completers = map[string]completer{
 	"--output":              oneOf("text", "json"),
 	"events --kind":         oneOf(event.Kinds()...),
 	"--ignore":              completeProblemKind,
-	"token --role":          oneOf(api.RoleReadOnly, api.RoleAdmin, api.RoleCSI),
+	"token --role":          oneOf(api.Roles...),
 	"--nfs-version":         oneOf(source.Versions...),
 	"top --sort":            oneOf("load", "read", "write", "ops", "latency"),
 	"top --by":              oneOf("client", "user"),

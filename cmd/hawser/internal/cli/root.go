@@ -26,7 +26,7 @@ func Root(version string) *cobra.Command {
 	topic("Running a node", serverCommand(), devCommand(), configCommand(), doctorCommand(), csiCommand())
 	topic("Cluster and hardware", clusterCommand(), nodeCommand(), poolCommand(), diskCommand(), addressCommand(), certCommand(), tokenCommand(), rebalanceCommand(), safeToStopCommand(), upgradeCommand(), applyCommand())
 	topic("Volumes and access", volumeCommand(), junctionCommand(), classCommand(), exportCommand(), quotaCommand(), locksCommand())
-	topic("Directory trees", duCommand(), findCommand(), mvCommand(), rmCommand(), migrateCommand(), deletionsCommand())
+	topic("Directory trees", duCommand(), findCommand(), mkdirCommand(), mvCommand(), rmCommand(), migrateCommand(), deletionsCommand())
 	topic("Datasets and data protection", datasetCommand(), snapshotCommand(), lifecycleCommand(), backupCommand(), remoteCommand(), keyCommand())
 	topic("Monitoring", statusCommand(), healthCommand(), dfCommand(), topCommand(), clientsCommand(), eventsCommand(), jobsCommand(), auditCommand(),
 		supportBundleCommand())

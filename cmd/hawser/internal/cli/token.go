@@ -42,10 +42,10 @@ func tokenCreate() *cobra.Command {
 		Use: "create NAME", Short: "Create a token and print its secret", Args: cobra.ExactArgs(1),
 		Long: "Create a token and print its secret, which cannot be shown again. The audit log records NAME with\n" +
 			"each change that the token makes. This command works only on a node.",
-		Example: "  hawser token create dashboard\n  hawser token create kubernetes --role csi --path /main/claims",
+		Example: "  hawser token create dashboard\n  hawser token create accounts --role tree --path /main/home\n  hawser token create kubernetes --role csi --path /main/claims",
 	}
-	cmd.Flags().StringVar((*string)(&req.Role), "role", string(api.RoleReadOnly), "read-only, admin or csi")
-	cmd.Flags().StringArrayVar(&req.Paths, "path", nil, "for the role csi: the `DIRECTORY` that holds the claims; can be repeated")
+	cmd.Flags().StringVar((*string)(&req.Role), "role", string(api.RoleReadOnly), "read-only, admin, tree or csi")
+	cmd.Flags().StringArrayVar(&req.Paths, "path", nil, "for the roles tree and csi: the `DIRECTORY` to which the token is limited; can be repeated")
 	cmd.Flags().DurationVar(&req.TTL, "ttl", 0, "how long the token is valid (default: until it is revoked)")
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.APIToken, error) {
 		req.Name = c.args[0]

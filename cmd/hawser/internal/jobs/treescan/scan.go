@@ -6,8 +6,8 @@
 //
 // Each batch reads one state of the volume, past the record cache, and releases that state before
 // the caller waits for anything. So a scan sees every file that stays in place, and may miss or
-// repeat one that is moved meanwhile. It follows no symbolic links and stays within its volume:
-// a junction is an empty directory.
+// repeat one that is moved meanwhile. It reads no directory that has left the tree, follows no symbolic
+// links and stays within its volume: a junction is an empty directory.
 package treescan
 
 import (
@@ -75,7 +75,7 @@ type Scan struct {
 
 // Run scans the file or tree at root, until ctx ends or Batch fails.
 func (s Scan) Run(ctx context.Context, root cluster.Attr) error {
-	r := &run{Scan: s}
+	r := &run{Scan: s, root: root.Ino}
 	if err := r.open(); err != nil {
 		return err
 	}
@@ -85,7 +85,15 @@ func (s Scan) Run(ctx context.Context, root cluster.Attr) error {
 		rules.Leave = func(n *treewalk.Node) error { return r.add(n, Left, true) }
 	}
 	read := func(dir cluster.Ino, after uint64, fn func(*volume.Dirent) bool) bool {
-		return r.view.ReadDir(dir, max(after, s.After[dir]), fn)
+		if !r.contains(dir) {
+			return true
+		}
+		return r.view.ReadDir(dir, max(after, s.After[dir]), func(e *volume.Dirent) bool {
+			if e.Type == cluster.TypeDirectory {
+				r.inTree[e.Ino] = true
+			}
+			return fn(e)
+		})
 	}
 	err := treewalk.Walk(ctx, read, treewalk.Entry{Ino: root.Ino, Type: root.Type}, rules, func(n *treewalk.Node) error {
 		switch err := r.add(n, Entered, s.Want == nil || s.Want(n)); {
@@ -106,7 +114,9 @@ func (s Scan) Run(ctx context.Context, root cluster.Attr) error {
 
 type run struct {
 	Scan
+	root    cluster.Ino
 	view    volume.View
+	inTree  map[cluster.Ino]bool // for some directories, whether view has them in the tree
 	release func()
 	files   []File
 	visited int
@@ -117,9 +127,24 @@ type run struct {
 func (r *run) open() error {
 	view, release, err := r.Source()
 	if err == nil {
-		r.view, r.release = view, release
+		r.view, r.release, r.inTree = view, release, map[cluster.Ino]bool{r.root: true, cluster.RootIno: r.root == cluster.RootIno}
 	}
 	return err
+}
+
+// contains reports whether a directory is in the tree now. The walk may have found it in an earlier state.
+func (r *run) contains(dir cluster.Ino) bool {
+	var unknown []cluster.Ino
+	inside, known := r.inTree[dir]
+	for ; !known && dir != 0; inside, known = r.inTree[dir] {
+		unknown = append(unknown, dir)
+		a, _ := r.view.Inode(dir)
+		dir = a.Parent
+	}
+	for _, ino := range unknown {
+		r.inTree[ino] = inside
+	}
+	return inside
 }
 
 func (r *run) add(n *treewalk.Node, e Event, wanted bool) error {

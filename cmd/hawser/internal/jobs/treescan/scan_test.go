@@ -237,3 +237,35 @@ func TestSeveralBatches(t *testing.T) {
 		t.Errorf("got %v after %d batches, with %d open states", err, batches, f.open)
 	}
 }
+
+// Between two batches, the directory that the scan is reading leaves the tree. Its remaining subdirectories
+// then get a file each, which was never in the tree.
+func TestScanReadsNoDirectoryThatHasLeft(t *testing.T) {
+	f := newFixture(t)
+	moved := f.dir("tree/moved")
+	for i := range batchSize + 10 {
+		f.must(volume.Create{Dir: moved, Name: fmt.Sprint(i), Type: cluster.TypeDirectory, Gen: 1})
+	}
+	tree, batches := f.attr("tree"), 0
+	err := Scan{Source: f.source, Batch: func(files []File, _ int) error {
+		if slices.ContainsFunc(files, func(file File) bool { return file.Name == "secret" }) {
+			t.Error("the scan has followed the directory")
+		}
+		if batches++; batches > 1 {
+			return nil
+		}
+		f.must(volume.Rename{FromDir: tree.Ino, FromName: "moved", ToDir: cluster.RootIno, ToName: "moved"})
+		var rest []string
+		f.View().ReadDir(moved, files[len(files)-1].Cookie, func(e *volume.Dirent) bool {
+			rest = append(rest, e.Name)
+			return true
+		})
+		for _, name := range rest {
+			f.add("moved/"+name+"/secret", cluster.TypeRegular)
+		}
+		return nil
+	}}.Run(t.Context(), tree)
+	if err != nil || batches != 2 {
+		t.Errorf("got %d batches, %v", batches, err)
+	}
+}

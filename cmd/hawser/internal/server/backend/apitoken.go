@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -28,6 +29,9 @@ const (
 	verifyTimeout = 5 * time.Second
 	maxTokenTTL   = 100 * 365 * 24 * time.Hour
 )
+
+// The previous release refuses a role that it does not know, but would take the token's paths for those of claims.
+var featureTreeTokens = fsm.Feature{Name: "tokens of the role tree", Level: cluster.Level11}
 
 func describeAPIToken(t registry.APIToken) api.APIToken {
 	out := api.APIToken{Name: t.Name, Role: api.Role(t.Role), Paths: t.Paths, Created: timeOf(t.Created)}
@@ -59,6 +63,11 @@ func (svc *tokenService) CreateAPIToken(ctx context.Context, req api.APITokenReq
 	if err := checkTokenRequest(req); err != nil {
 		return api.APIToken{}, err
 	}
+	if req.Role == api.RoleTree {
+		if err := featureTreeTokens.Check(r.Level()); err != nil {
+			return api.APIToken{}, err
+		}
+	}
 	secret, now := api.APITokenPrefix+rand.Text()+rand.Text(), time.Now()
 	t := registry.APIToken{Name: req.Name, Digest: sha256.Sum256([]byte(secret)), Role: string(req.Role), Created: cluster.Time(now.UnixNano())}
 	if req.TTL > 0 {
@@ -68,7 +77,7 @@ func (svc *tokenService) CreateAPIToken(ctx context.Context, req api.APITokenReq
 		if p, err = tokenPath(r, p); err != nil {
 			return api.APIToken{}, err
 		}
-		// The inner path would be a claim of the outer one, which the token could change or remove.
+		// The inner path would be a part of the outer one, which the token could change or remove.
 		for _, other := range t.Paths {
 			if strings.HasPrefix(p, other+"/") || strings.HasPrefix(other, p+"/") {
 				return api.APIToken{}, cluster.EINVAL.Errorf("one of the paths %s and %s contains the other: put them side by side", other, p)
@@ -90,22 +99,23 @@ func (svc *tokenService) CreateAPIToken(ctx context.Context, req api.APITokenReq
 }
 
 func checkTokenRequest(req api.APITokenRequest) error {
+	hasPaths := req.Role == api.RoleCSI || req.Role == api.RoleTree
 	switch {
 	case registry.CheckName(req.Name, registry.MaxAPITokenName) != nil || strings.HasPrefix(req.Name, api.APITokenPrefix):
 		return cluster.EINVAL.Errorf("invalid token name: use up to %d letters, digits, '.', '_' and '-', starting with a letter or digit", registry.MaxAPITokenName)
-	case !slices.Contains([]api.Role{api.RoleReadOnly, api.RoleAdmin, api.RoleCSI}, req.Role):
-		return cluster.EINVAL.Errorf("unknown role %q: use read-only, admin or csi", req.Role)
-	case req.Role == api.RoleCSI && (len(req.Paths) == 0 || len(req.Paths) > registry.MaxAPITokenPaths):
-		return cluster.EINVAL.Errorf("the role csi needs 1 to %d directories for its claims, such as --path /main/claims", registry.MaxAPITokenPaths)
-	case req.Role != api.RoleCSI && len(req.Paths) > 0:
-		return cluster.EINVAL.Errorf("only the role csi can be limited to a path")
+	case !slices.Contains(api.Roles, req.Role):
+		return cluster.EINVAL.Errorf("unknown role %q: use read-only, admin, tree or csi", req.Role)
+	case hasPaths && (len(req.Paths) == 0 || len(req.Paths) > registry.MaxAPITokenPaths):
+		return cluster.EINVAL.Errorf("the role %s needs 1 to %d directories, such as --path /main/data", req.Role, registry.MaxAPITokenPaths)
+	case !hasPaths && len(req.Paths) > 0:
+		return cluster.EINVAL.Errorf("only the roles tree and csi can be limited to a path")
 	case req.TTL < 0 || req.TTL > maxTokenTTL:
 		return cluster.EINVAL.Errorf("the lifetime must be between 0 and 100 years")
 	}
 	return nil
 }
 
-// tokenPath validates and cleans a path of a CSI token. The directory need not exist yet.
+// tokenPath validates and cleans a path of a token. The directory need not exist yet.
 func tokenPath(r registry.View, name string) (string, error) {
 	clean, err := exports.CleanPath(name)
 	if err != nil || clean == "/" || len(clean) > registry.MaxAPITokenPath || !utf8.ValidString(clean) || strings.Contains(clean+"/", "/.snapshot/") {

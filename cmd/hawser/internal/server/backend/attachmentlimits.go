@@ -19,7 +19,7 @@ const (
 // because a token can be replaced. Root gets what the other paths of its tokens leave.
 func attachmentLimits(r registry.View, root string) registry.AttachmentLimits {
 	var elsewhere uint64
-	for _, t := range r.APITokens() {
+	for _, t := range csiTokens(r) {
 		if slices.Contains(t.Paths, root) {
 			others := slices.DeleteFunc(t.Paths, func(p string) bool { return p == root })
 			elsewhere = max(elsewhere, attachmentsIn(r, others))
@@ -41,7 +41,7 @@ func attachmentsIn(r registry.View, roots []string) (n uint64) {
 // attachmentProblems warns when nine tenths of a token's or the cluster's limit are used.
 func attachmentProblems(r registry.View) (list []problem.Problem) {
 	const consequence = "pods cannot start beyond the limit of %d: detach unused claims"
-	for _, t := range r.APITokens() {
+	for _, t := range csiTokens(r) {
 		if n := attachmentsIn(r, t.Paths); n >= maxTokenAttachments/10*9 {
 			list = append(list, problem.Exports.New(t.Name, "the claims of token %s have %d attachments, and "+consequence, t.Name, n, maxTokenAttachments))
 		}

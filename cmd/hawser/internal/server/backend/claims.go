@@ -60,10 +60,14 @@ func claimRoots(ctx context.Context, m *member.Node) ([]string, error) {
 	return tokenPaths(r), nil
 }
 
+func csiTokens(r registry.View) []registry.APIToken {
+	return slices.DeleteFunc(r.APITokens(), func(t registry.APIToken) bool { return api.Role(t.Role) != api.RoleCSI })
+}
+
 // tokenPaths returns the paths of all CSI tokens, in order.
 func tokenPaths(r registry.View) []string {
 	roots := []string{}
-	for _, t := range r.APITokens() {
+	for _, t := range csiTokens(r) {
 		roots = append(roots, t.Paths...)
 	}
 	slices.Sort(roots)

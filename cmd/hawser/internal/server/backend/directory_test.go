@@ -25,3 +25,25 @@ func TestNewOwnersKeepACL(t *testing.T) {
 		t.Errorf("the owners are %d:%d, and the ACL's user is admitted: %t", a.UID, a.GID, admitted)
 	}
 }
+
+// TestRenameAfterTheLookup moves a directory's parent away after its path has been resolved. Neither
+// a change nor the next batch of a scan may follow the directory.
+func TestRenameAfterTheLookup(t *testing.T) {
+	ctx, n := startMember(t)
+	const name = "/main/tree/dir"
+	for _, dir := range []string{"/main/tree", name} {
+		wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath(dir)}), "")
+	}
+	v, a, err := Lookup(ctx, n, name)
+	wantError(t, err, "")
+	source := sourceAt(v, name, a.Ino)
+	wantError(t, v.Commit(ctx, volume.Rename{FromDir: cluster.RootIno, FromName: "tree", ToDir: cluster.RootIno, ToName: "outside"}), "")
+
+	chown := volume.SetAttr{Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}}
+	wantError(t, commitAt(ctx, n, v, name, a.Ino, chown), "was moved or removed")
+	_, _, err = source()
+	wantError(t, err, "was moved or removed")
+	if now, _ := v.View().Inode(a.Ino); now.UID != 0 {
+		t.Error("the change has followed the directory")
+	}
+}

@@ -2,11 +2,13 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -42,6 +44,24 @@ func Lookup(ctx context.Context, m *member.Node, name string) (*member.Volume, c
 		return nil, a, cluster.ENOENT.Errorf("%s was removed during the lookup", bytename.Path(name))
 	}
 	return v, a, nil
+}
+
+// commitAt commits a command about the directory dir, which was at the path name. It fails with ESTALE if
+// the directory has left that path since, so that a token cannot follow it out of its tree.
+func commitAt(ctx context.Context, m *member.Node, v *member.Volume, name string, dir cluster.Ino, c fsm.Body) error {
+	_, rest := splitVolume(name)
+	if len(rest) >= volume.MaxRemovalPath || m.Level() < volume.FeatureAtPath.Level { // no token of a tree gets here
+		return v.Commit(ctx, c)
+	}
+	err := v.Commit(ctx, volume.AtPath{Path: "/" + rest, Dir: dir, Command: c})
+	if errors.Is(err, cluster.ESTALE) {
+		return errMoved(name)
+	}
+	return err
+}
+
+func errMoved(name string) error {
+	return cluster.ESTALE.Errorf("%s was moved or removed meanwhile", bytename.Path(name))
 }
 
 // splitVolume splits a path into its volume's name and the path within the volume.

@@ -36,11 +36,12 @@ type quotaRef struct {
 	kind   api.QuotaKind
 	target volume.QuotaTarget // of a default: has the kind of its owners
 	path   string
+	dir    cluster.Ino // at path
 }
 
 func (svc *quotaService) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
 	v, a, err := Lookup(ctx, svc.member, req.Path)
-	ref := quotaRef{v, req.Kind, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path)}
+	ref := quotaRef{v, req.Kind, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path), a.Ino}
 	owner := req.Kind == api.QuotaUser || req.Kind == api.QuotaGroup
 	switch {
 	case err != nil:
@@ -157,7 +158,7 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 	case req.Kind.IsDefault():
 		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
 	default:
-		err = ref.volume.Commit(ctx, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
+		err = commitAt(ctx, svc.member, ref.volume, ref.path, ref.dir, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
 	}
 	if err != nil {
 		return api.Quota{}, err
@@ -180,7 +181,7 @@ func (svc *quotaService) RemoveQuota(ctx context.Context, req api.QuotaRequest) 
 	case req.Kind.IsDefault():
 		return ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind})
 	}
-	return ref.volume.RemoveQuota(ctx, ref.target)
+	return commitAt(ctx, svc.member, ref.volume, ref.path, ref.dir, volume.RemoveQuota{Target: ref.target})
 }
 
 // Quotas lists the quotas at and below a path, ordered by path.

@@ -74,7 +74,7 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	if keep > 0 { // a Due of 0 has come whatever the clock says
 		c.Due = now + cluster.Time(keep)
 	}
-	if err := v.Commit(ctx, c); err != nil {
+	if err := commitAt(ctx, svc.member, v, path.Dir(name), c.Dir, c); err != nil {
 		return api.Removal{}, explainRemoval(v, &c, busy, nil, err)
 	}
 	r, ok := v.View().Removal(c.Ino)
@@ -188,20 +188,21 @@ func explainObstacle(v *member.Volume, verb, name string, top cluster.Ino, busy 
 	view := v.View()
 	dir, errno := view.ObstacleBesides(top, slices.Sorted(maps.Keys(busy)), ended)
 	obstacle := "/" + v.Name() + view.DirPaths([]cluster.Ino{dir})[dir]
+	onPath := isWithin(name, obstacle) || isWithin(obstacle, name) // the dataset of another hard link may be outside a token's tree
 	_, mirror := view.Mirror()
 	switch {
-	case errors.Is(err, cluster.ENOENT):
+	case errors.Is(err, cluster.ENOENT), errors.Is(err, cluster.ESTALE):
 		return cluster.ENOENT.Errorf("%q was moved or removed meanwhile", name)
 	case errors.Is(err, cluster.EROFS) && mirror:
 		return cluster.EROFS.Errorf("volume %s is read-only while it is restored or follows backups", v.Name())
-	case errors.Is(err, cluster.EROFS) && errno == cluster.EROFS:
+	case errors.Is(err, cluster.EROFS) && errno == cluster.EROFS && onPath:
 		return errno.Errorf("cannot %s %q, because %q is sealed: run `hawser dataset unseal` first", verb, name, obstacle)
 	case errors.Is(err, cluster.EROFS):
 		return cluster.EROFS.Errorf("cannot %s %q, because it or a directory that would change is sealed: see `hawser dataset list`", verb, name)
 	case errors.Is(err, cluster.EPERM):
 		return cluster.ECONFLICT.Errorf("cannot %s %q, because it is or contains a junction: run `hawser junction remove` first", verb, name)
 	case errors.Is(err, cluster.ELOOP):
-		return cluster.ELOOP.Errorf("cannot tell whether %q contains %q, which is exported or sealed: it is nested too deeply", name, obstacle)
+		return cluster.ELOOP.Errorf("cannot tell whether %q contains an export or a seal, because those are nested too deeply", name)
 	case errors.Is(err, cluster.ECONFLICT) && busy[dir] != "":
 		return cluster.ECONFLICT.Errorf("cannot %s %q, because %q %s", verb, name, obstacle, busy[dir])
 	case errors.Is(err, cluster.ECONFLICT):
@@ -244,7 +245,9 @@ func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Remov
 		for _, r := range v.View().Removals() {
 			_, held := pathInBin(v.View(), &r, strings.TrimPrefix(prefix, "/"+v.Name()))
 			if held || strings.HasPrefix("/"+v.Name()+r.Path+"/", prefix) {
-				list = append(list, describeRemoval(v, &r))
+				described := describeRemoval(v, &r)
+				described.Origin = api.NewFilePath(path.Join("/"+v.Name(), v.View().RemovalOrigin(&r)))
+				list = append(list, described)
 			}
 		}
 	}
@@ -302,7 +305,7 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	if err := v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{r.Ino}}); err != nil {
 		return api.Removal{}, err
 	}
-	switch err = v.Commit(ctx, c); {
+	switch err = commitAt(ctx, svc.member, v, path.Dir(name), c.Dir, c); {
 	case errors.Is(err, cluster.ENOENT) && inodeAt(v.View(), r.Path) == r.Ino: // the command was repeated
 		err = nil
 	case errors.Is(err, cluster.ENOENT), errors.Is(err, cluster.ECONFLICT):

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/treescan"
@@ -46,7 +47,7 @@ func (svc *scanService) ScanUsage(ctx context.Context, req api.UsageRequest, rep
 		s.Omit = coveredDirs(v)
 	}
 	reported := time.Now()
-	s.Source, s.Report = treescan.Of(v.Machine), func(rows []treescan.Row, files uint64) error {
+	s.Source, s.Report = sourceAt(v, name, root.Ino), func(rows []treescan.Row, files uint64) error {
 		e := api.UsageEvent{Files: files}
 		for _, r := range rows {
 			row := api.UsageRow{FilePath: total.FilePath, Group: r.Name, Usage: r.Usage}
@@ -63,6 +64,19 @@ func (svc *scanService) ScanUsage(ctx context.Context, req api.UsageRequest, rep
 	}
 	total.Usage, err = s.Run(ctx, root)
 	return total, err
+}
+
+// sourceAt returns the source for a scan of root, which fails once root has left the path name.
+func sourceAt(v *member.Volume, name string, root cluster.Ino) treescan.Source {
+	_, rest := splitVolume(name)
+	return func() (volume.View, func(), error) {
+		view, release, err := treescan.Of(v.Machine)()
+		if err == nil && inodeAt(view, rest) != root {
+			release()
+			return volume.View{}, nil, errMoved(name)
+		}
+		return view, release, err
+	}
 }
 
 // coveredDirs returns the directories of a volume's junctions.
@@ -129,7 +143,7 @@ func (svc *scanService) Find(ctx context.Context, req api.FindRequest, report fu
 		omit = coveredDirs(v)
 	}
 	summary.Matches, err = treescan.Search{
-		Source: treescan.Of(v.Machine), Filter: req.Filter, Attrs: req.Attrs, Omit: omit,
+		Source: sourceAt(v, req.Path, root.Ino), Filter: req.Filter, Attrs: req.Attrs, Omit: omit,
 		RootName: cmp.Or(req.RootName, path.Base(path.Clean("/"+req.Path))),
 		Report: func(list []treescan.Listing) error {
 			report(api.FindEvent{Listings: list})

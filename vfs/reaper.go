@@ -49,9 +49,14 @@ func (r *reaper) job() runner.Job {
 	}
 }
 
+// reapStep returns how many records a step frees, in a round that has lasted for some time. Clients' commands wait
+// behind a step, so it is small at first. It doubles each second, so that the reaper keeps up with any rate of removals.
+func reapStep(lasted cluster.Time) uint32 {
+	return 128 << min(max(lasted, 0)/cluster.Time(time.Second), 5)
+}
+
 // reap frees unused unlinked files in bounded steps.
 func (r *reaper) reap(ctx context.Context) error {
-	const step = 4096
 	now := r.cfg.Now()
 	if r.rescan.Swap(false) || now > r.all+volume.HoldTime {
 		r.clean, r.all = 0, now
@@ -73,7 +78,7 @@ func (r *reaper) reap(ctx context.Context) error {
 		if ctx.Err() != nil || !r.Group.IsLeader() {
 			return nil
 		}
-		body, err := r.proposer.propose(upkeepRequest(ctx), volume.Reap{Max: step})
+		body, err := r.proposer.propose(upkeepRequest(ctx), volume.Reap{Max: reapStep(now - r.looked)})
 		if err != nil {
 			return jobError(err)
 		}

@@ -16,12 +16,11 @@ import (
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// A client's command can wait behind one of these steps, so they are small. The job also reaps the
-// files that it has unlinked, because the front-end's reaper would take thousands at a time.
+// A client's command can wait behind one step, so a step takes about as long as a commit. The front-end's reaper
+// frees the unlinked files. Their numbers are scattered, so each further round of it would pass over all deleted keys.
 const (
-	freeStep     = 16 // names
-	freeReapStep = 64 // records
-	freeTurn     = 64 // steps, after which the next removal has its turn
+	freeStep = 64 // names
+	freeTurn = 64 // steps, after which the next removal has its turn
 )
 
 // maxBins leaves places in a volume's trash for new bins.
@@ -108,11 +107,7 @@ func (cfg *Config) freeRemoval(ctx context.Context, v *member.Volume, r volume.R
 		return errors.New("it was exported during its removal: run `hawser export remove`, or `hawser rm undo`")
 	}
 	for range freeTurn {
-		err := commitPaced(ctx, v, volume.FreeRemoval{Ino: r.Ino, Max: freeStep})
-		if t := v.Group.Now(); err == nil && v.View().ReapableSince(t, t) {
-			err = commitPaced(ctx, v, volume.Reap{Max: freeReapStep})
-		}
-		if err != nil {
+		if err := commitPaced(ctx, v, volume.FreeRemoval{Ino: r.Ino, Max: freeStep}); err != nil {
 			return err
 		}
 		if _, ok := v.View().Removal(r.Ino); !ok {

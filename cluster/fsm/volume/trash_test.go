@@ -355,3 +355,15 @@ func TestRenameCannotRedirectACommandAtAPath(t *testing.T) {
 	}
 	w.replay()
 }
+
+// The old versions of a file are readable only by those who can reach its new place.
+func TestMovedFileLeavesATrace(t *testing.T) {
+	w := newMetered(t, 0)
+	file, private := w.create("file"), w.mkdirs(cluster.RootIno, "private")[0]
+	w.snapshot("s")
+	w.must("", w.moveOf("/file", "/private/file"))
+	w.check()
+	if dir, _ := w.view.Whereabouts(file); dir != private {
+		t.Errorf("the trace leads to directory %d", dir)
+	}
+}

@@ -29,8 +29,8 @@ func (r inflatedRegistry) Get(dst, key []byte) ([]byte, bool) {
 // TestATokensPathsShareItsLimit nearly fills the share of one token, and leaves another's alone.
 func TestATokensPathsShareItsLimit(t *testing.T) {
 	ctx, n := startMember(t)
-	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "big", Paths: []string{"/main/a", "/main/b"}}), "")
-	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "small", Paths: []string{"/main/c"}}), "")
+	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "big", Role: "csi", Paths: []string{"/main/a", "/main/b"}}), "")
+	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "small", Role: "csi", Paths: []string{"/main/c"}}), "")
 	stored, err := n.RegistryAt(ctx)
 	wantError(t, err, "")
 	counters := map[string]uint64{"Er/main/a": 250_000}
@@ -84,7 +84,7 @@ func TestTableFullOfClaims(t *testing.T) {
 	wantError(t, add(0, 520), "")
 	wantError(t, add(520, 530), "the limit is")
 	want(520, true)
-	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "csi", Paths: []string{"/main/claims"}}), "")
+	wantError(t, n.AddAPIToken(ctx, registry.APIToken{Name: "csi", Role: "csi", Paths: []string{"/main/claims"}}), "")
 	for i := range 5 {
 		wantError(t, attach(i), "")
 	}

@@ -132,7 +132,7 @@ func TestTokenForOneTree(t *testing.T) {
 		"mkdir /main/other", "mkdir /main/other/other-dir", "mkdir /main/other/other-gone", "rm /main/other/other-gone",
 		"quota set /main/other/other-dir --size 1GiB", "export set /main *(rw,insecure,no_root_squash)")
 	user.must("mkdir /main/home", "mkdir /main/left")
-	admin.must("volume create other-volume --copies 1", "mkdir /other-volume/other-dir", "junction add /main/home/junction other-volume")
+	admin.must("volume create other-volume --copies 1", "mkdir /other-volume/other-dir", "mkdir /main/home/junction", "junction add /main/home/junction other-volume")
 
 	var nfs *client.Client
 	testtier.Eventually(t, "the node serves", func() bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 )
@@ -21,5 +22,6 @@ func (j *Jobs) RollbackWorker(ctx context.Context, v *member.Volume, report func
 		Volume: v, Report: report,
 		Propose: writer.ProposeOrAbandon,
 		Dirty:   func(ctx context.Context) (map[cluster.Ino]bool, error) { return j.cfg.dirtyFiles(ctx, v) },
+		Traced:  volume.FeatureTraces.Check(j.cfg.Member.Level()) == nil,
 	}, err
 }

@@ -195,7 +195,7 @@ func noDirtyFiles(context.Context) (map[cluster.Ino]bool, error) { return nil, n
 
 func (f *fixture) attempt(snapshot string) (undo string, err error) {
 	w := Worker{
-		Volume: f, Report: func(Progress) {},
+		Volume: f, Report: func(Progress) {}, Traced: true,
 		Dirty:   func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty(), nil },
 		Propose: f.propose,
 	}

@@ -145,7 +145,7 @@ test-short:
 # The whole tree is checked with the tag of the tests, so that lint and the gate compile it only once.
 ALL_CODE      := -tags mutation ./...
 UNTAGGED_CODE := ./internal/mutation
-OPTIONAL_CODE := -tags mutation,gogit,kubernetes,tlshd,systemd ./tools/systemdtest ./tools/systest $(GOGIT_USERS)
+OPTIONAL_CODE := -tags mutation,gogit,kubernetes,slurm,tlshd,systemd ./tools/systemdtest ./tools/systest $(GOGIT_USERS)
 CGO_CODE      := -tags rdmacore ./internal/userdb ./internal/verbs ./tools/rdmatest
 lint: PACKAGES += $(RDMA_PACKAGES)
 lint: compat $(BIN)/staticcheck $(BIN)/gofumpt

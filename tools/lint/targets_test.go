@@ -86,7 +86,7 @@ func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
 // fullTierTests are the tests of shardedPackages that take too long for CI. Only `make test-full` must run them.
-var fullTierTests = []string{"TestLoneRestartInOldCluster", "TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython", "TestUpgradeOfFullCluster"}
+var fullTierTests = []string{"TestLoneRestartInOldCluster", "TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython", "TestSlurm", "TestUpgradeOfFullCluster"}
 
 // TestEveryTestRuns checks that some turn of CI's targets, and `make test-full`, select each test. Benchmarks
 // need an idle machine, and must belong to a target of their own. A test that is selected and then skips itself
@@ -101,13 +101,14 @@ func TestEveryTestRuns(t *testing.T) {
 		for _, name := range f.tests {
 			count++
 			runs := func(c command) bool { return c.runs(f, name) }
-			needsWide := slices.Contains(shardedPackages, f.dir) && !slices.Contains(fullTierTests, name)
+			needsCI := !slices.Contains(fullTierTests, name)
+			needsWide := needsCI && slices.Contains(shardedPackages, f.dir)
 			switch {
 			case strings.HasPrefix(name, "Benchmark") || strings.HasPrefix(name, "TestAgainst") && strings.HasPrefix(f.dir, "tools/"):
 				if !slices.ContainsFunc(benchmarks, runs) {
 					t.Errorf("%s: neither make bench nor make compare runs %s", f.path, name)
 				}
-			case !slices.ContainsFunc(ci, runs), needsWide && !slices.ContainsFunc(wide, runs):
+			case needsCI && !slices.ContainsFunc(ci, runs), needsWide && !slices.ContainsFunc(wide, runs):
 				t.Errorf("%s: CI does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
 			case !slices.ContainsFunc(full, runs):
 				t.Errorf("%s: make test-full does not run %s: add it to a shard in tools/testrun/shards.mk", f.path, name)
@@ -142,13 +143,14 @@ func TestWideTierIsFixed(t *testing.T) {
 var toolchainTags = []string{"linux", "cgo", "race", "osusergo"}
 
 // TestEveryTagIsBuilt checks that CI tests, vets and runs staticcheck on each file that has one of
-// the project's build tags.
+// the project's build tags. A file with only fullTierTests is not tested there.
 func TestEveryTagIsBuilt(t *testing.T) {
 	ci := ciCommands(t)
 	for _, f := range sourceFiles(t) {
 		ownTags := ownTags(f.constraint)
+		needsCI := len(f.tests) == 0 || slices.ContainsFunc(f.tests, func(name string) bool { return !slices.Contains(fullTierTests, name) })
 		for _, tag := range ownTags {
-			if !slices.ContainsFunc(ci, func(c command) bool { return c.tool == "test" && slices.Contains(c.tags, tag) }) {
+			if needsCI && !slices.ContainsFunc(ci, func(c command) bool { return c.tool == "test" && slices.Contains(c.tags, tag) }) {
 				t.Errorf("%s: CI runs no test with the build tag %s", f.path, tag)
 			}
 		}

@@ -3,7 +3,7 @@
 
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
-REALTIME_SHARDS  := units gogit race kubernetes tls systemd newest
+REALTIME_SHARDS  := units gogit race kubernetes tls systemd newest slurm
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 # The slice and the turn of the wide tier are fixed, so that a commit cannot make CI run cases that its author has not run.
@@ -17,7 +17,7 @@ TURN2 := systemd package
 TURN  ?= 2
 # The last turn has no shard. Its time goes to the two longest system tests.
 WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
-WIDE_SHARDS = $(filter-out newest mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
+WIDE_SHARDS = $(filter-out newest slurm mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
 # The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
@@ -121,6 +121,10 @@ shard-newest: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/sid
 shard-newest:
 	@$(SHARD_TEST) -parallel 4 -run '^Test($(CLIENT_TESTS))$$' ./tools/systest
 
+slurm_PROGRAMS := unpacked/slurm
+shard-slurm:
+	@$(SHARD_TEST) -tags mutation,slurm -run '^TestSlurm$$' ./tools/systest
+
 LINK_TESTS     := Test(Three|Five)NodeLinks
 MODEL_TESTS    := Test.*Feature.*
 MUTATION_TESTS := TestMutations
@@ -171,6 +175,7 @@ $(BIN)/python/packages.txt:
 directory_UNPACKED := samba-ad-dc samba-ad-provision sssd-ad libnss-sss libsasl2-modules-gssapi-mit
 ceph_UNPACKED      := radosgw ceph-mon ceph-osd
 udev_UNPACKED      := udev
+slurm_UNPACKED     := slurmctld slurmd slurm-client munge openmpi-bin python3-mpi4py
 $(BIN)/unpacked/%: tools/testrun/unpack.sh tools/testrun/shards.mk
 	$< $@ $($*_UNPACKED)
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"slices"
 	"time"
 	"unicode/utf8"
@@ -92,6 +93,9 @@ func backupCreate() *cobra.Command {
 		}
 	}
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
+		if err := o.Check(); err != nil { // a refused command must not stop a volume's backups
+			return api.BackupJob{}, err
+		}
 		if err := changeExclusions(ctx, c, *exclude, *include); err != nil {
 			return api.BackupJob{}, err
 		}
@@ -115,10 +119,20 @@ func backupCreate() *cobra.Command {
 
 // changeExclusions applies --exclude and --include. That precedes the request for a backup, so no excluded data is sent.
 func changeExclusions(ctx context.Context, c *call, exclude, include []string) error {
-	if i := slices.IndexFunc(include, func(name string) bool { return slices.Contains(exclude, name) }); i >= 0 {
-		return usageError(c.cmd, fmt.Errorf("%q is in both --exclude and --include", include[i]))
+	names := slices.Concat(exclude, include)
+	for i, name := range names {
+		isSame := func(other string) bool { return path.Join("/", other) == path.Join("/", name) }
+		switch {
+		case i < len(exclude) && slices.ContainsFunc(include, isSame):
+			return usageError(c.cmd, fmt.Errorf("%q is in both --exclude and --include", name))
+		case i < len(exclude) && isSame(c.args[0]):
+			return usageError(c.cmd, fmt.Errorf("the backup of %q cannot leave out that volume itself", name))
+		}
+		if _, err := c.BackupJobs(ctx, name); err != nil { // a wrong name must leave the other volumes as they are
+			return err
+		}
 	}
-	for i, name := range slices.Concat(exclude, include) {
+	for i, name := range names {
 		if err := c.ExcludeVolume(ctx, api.ExclusionRequest{Volume: name, Location: c.args[1], Exclude: i < len(exclude)}); err != nil {
 			return err
 		}

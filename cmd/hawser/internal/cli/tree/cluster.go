@@ -287,6 +287,9 @@ func (r *ClusterRestore) openExports(ctx context.Context) error {
 	if err := r.settings.ApplySettings(ctx, r.Request.Partial); err != nil {
 		return err
 	}
+	if err := r.restoreExcludedRoots(ctx); err != nil {
+		return err
+	}
 	if err := r.followJunctions(ctx); err != nil {
 		return err
 	}
@@ -297,6 +300,16 @@ func (r *ClusterRestore) openExports(ctx context.Context) error {
 		return err
 	}
 	return r.record(ctx, backup.ExportsRestored)
+}
+
+func (r *ClusterRestore) restoreExcludedRoots(ctx context.Context) error {
+	var failed inner.Failures
+	for _, v := range r.saved.Volumes {
+		if v.Excluded && v.Follows == "" {
+			failed.Add(v.Name, restoreRoot(ctx, &r.Client.Endpoints, v.Name, v.Root))
+		}
+	}
+	return failed.Err()
 }
 
 // followJunctions lets the volumes' jobs restore the seals and rules that have waited for the junctions.

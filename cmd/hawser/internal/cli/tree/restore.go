@@ -113,7 +113,7 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 			if restored && await != nil {
 				location := backup.InnerLocation(p.location, junction.Volume, junction.ID)
 				name := r.nameFor(junction.Volume, location)
-				err := r.addEmpty(ctx, at, name, location)
+				err := r.addEmpty(ctx, at, name, location, junction.Root)
 				r.failed.Add(name, err)
 				joined = joined && err == nil
 			}
@@ -142,7 +142,7 @@ func (r *Restore) visit(ctx context.Context, p part, await AwaitFunc) {
 }
 
 // addEmpty places an empty volume where the backup has an excluded one. It places no volume that has files.
-func (r *Restore) addEmpty(ctx context.Context, at, name, location string) error {
+func (r *Restore) addEmpty(ctx context.Context, at, name, location string, saved backup.Root) error {
 	root, err := request(ctx, r.Client.Directory, "/"+name)
 	if err == nil && root == nil {
 		_, err = request(ctx, r.Client.CreateVolume, api.Volume{Name: name})
@@ -154,8 +154,22 @@ func (r *Restore) addEmpty(ctx context.Context, at, name, location string) error
 		r.Notice(fmt.Sprintf("the backup left out the volume at %q, and volume %s has files, so the restore adds no junction there", at, name))
 		return nil
 	}
+	if err := restoreRoot(ctx, r.Client, name, saved); err != nil {
+		return err
+	}
 	r.Notice(describeEmptyVolume(ctx, r.Client, name, location))
 	return r.addJunction(ctx, at, name)
+}
+
+// restoreRoot gives an excluded volume the saved permissions of its root, unless the root has changed since its creation.
+func restoreRoot(ctx context.Context, client *api.Endpoints, name string, saved backup.Root) error {
+	root, err := request(ctx, client.Directory, "/"+name)
+	if err != nil || root == nil || *root != (api.Directory{Mode: 0o755, Empty: true}) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return client.SetPermissions(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/" + name), Permissions: api.Permissions(saved)})
 }
 
 // describeEmptyVolume returns the notice for an excluded volume, whose own backups would be at location.

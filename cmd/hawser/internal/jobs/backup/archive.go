@@ -49,6 +49,12 @@ func (s Stores) Archive(ctx context.Context, v Volume, dir string, l Location, w
 	})
 }
 
+// isArchive reports whether a backup job is for an archived directory, or for a volume in a junction below that
+// directory. Such a volume's job becomes an ordinary one if a user gives it a schedule.
+func (s *Spec) isArchive() bool {
+	return s.Repository.Directory != "" || s.Outer.Archive && s.Every == 0
+}
+
 // forgetArchives deletes the records of the oldest finished archives.
 func forgetArchives(ctx context.Context, v Volume) error {
 	finished := slices.DeleteFunc(Statuses(v), func(j Status) bool { return j.Directory == nil || j.State != Done })

@@ -227,7 +227,7 @@ func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Vol
 		}
 		req := req
 		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(spec.Location.Name, list[i].Volume, v.ID)
-		list[i].Excluded = isExcluded(jobs, req.Location)
+		list[i].noteExclusion(jobs, req.Location)
 		return a.Include(ctx, req)
 	})
 	var failed inner.Failures

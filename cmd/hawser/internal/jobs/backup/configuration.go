@@ -162,8 +162,9 @@ type SavedVolume struct {
 	Location string `json:"location"` // of its backups
 	// Follows is set for a standby, which has no backups of its own. It is the location that the volume follows.
 	Follows string `json:"follows,omitempty"`
-	// Excluded is that of Junction.
+	// Excluded and Root are those of Junction.
 	Excluded bool `json:"excluded,omitempty"`
+	Root     Root `json:"root,omitzero"`
 }
 
 // ClusterBackup reads a backup of the whole cluster. 0 means the newest.
@@ -186,7 +187,7 @@ func (r *Repository) ClusterBackup(ctx context.Context, number uint64) (b Cluste
 	list, err := r.readJunctions(ctx, m.Junctions)
 	for _, j := range list {
 		location := InnerLocation(r.location.Name, j.Volume, j.ID)
-		b.Volumes = append(b.Volumes, SavedVolume{Name: j.name(), Location: location, Follows: j.Follows, Excluded: j.Excluded})
+		b.Volumes = append(b.Volumes, SavedVolume{Name: j.name(), Location: location, Follows: j.Follows, Excluded: j.Excluded, Root: j.Root})
 	}
 	b.Backup = Backup{Number: m.Number, Summary: m.Summary}
 	return b, err

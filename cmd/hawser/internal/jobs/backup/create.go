@@ -73,7 +73,7 @@ func (t *task) backUp(ctx context.Context) error {
 		}
 	}
 	oldestNeeded := c.Last.Snapshot
-	if t.spec.Repository.Directory != "" { // no archive builds on another
+	if t.spec.isArchive() { // no archive builds on another
 		oldestNeeded++
 	}
 	if err := deleteSnapshots(ctx, t.Volume, t.run.Job().ID, oldestNeeded); err != nil {
@@ -183,7 +183,7 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	switch last, dropped := t.cursor.Last, t.cursor.Pending; {
 	case dropped != nil && dropped.Scanned: // a deposed leader may still publish it
 		s.Number = max(s.Number, dropped.Number+1)
-	case last == nil || last.Request < t.spec.FullRequest || t.spec.Repository.Directory != "":
+	case last == nil || last.Request < t.spec.FullRequest || t.spec.isArchive():
 	case newest.Number < last.Number:
 		return fmt.Errorf("%w: node %s does not find backup %d, so the destination was changed or differs between nodes", errDamaged, t.Stores.Node, last.Number)
 	case newest == last.backupID && t.hasSnapshot(last.Snapshot):

@@ -20,6 +20,28 @@ const TypeExclusion = "exclusion"
 // FeatureExclusions is the feature of TypeExclusion.
 var FeatureExclusions = fsm.Feature{Name: "volumes that stay out of backups", Level: cluster.Level11}
 
+// A Root has the permissions of an excluded volume's root, which a restore gives to the empty volume.
+type Root struct {
+	Mode uint32 `json:"mode"`
+	UID  uint32 `json:"uid"`
+	GID  uint32 `json:"gid"`
+}
+
+// rootOf returns permissions that grant nobody more than the root of v does.
+func rootOf(v volume.View) Root {
+	a, _ := v.Inode(cluster.RootIno)
+	if a.ACL != "" { // it may deny some users what the mode shows
+		a.Mode &^= 0o077
+	}
+	return Root{Mode: a.Mode, UID: a.UID, GID: a.GID}
+}
+
+// noteExclusion completes j from all jobs of its volume, whose backups would be at an inner location.
+func (j *Junction) noteExclusion(jobs []Status, location string) {
+	exclusion, excluded := FindExclusion(jobs, location)
+	j.Excluded, j.Root = excluded, exclusion.Root
+}
+
 // isWithin reports whether location is that of an inner volume of the backups at outer, at any depth.
 func isWithin(location, outer string) bool { return strings.HasPrefix(location, InnerLocations(outer)) }
 

@@ -31,6 +31,7 @@ type Junction struct {
 	Follows string `json:"follows,omitempty"`
 	// Excluded means that the backup has left the volume out on request. Its location may have earlier backups.
 	Excluded bool `json:"excluded,omitempty"`
+	Root     Root `json:"root,omitzero"` // of an excluded volume
 }
 
 // IsBackedUp reports whether the backup that lists j is meant to have the files of its volume.
@@ -104,7 +105,7 @@ func (t *task) listJunctions(ctx context.Context) ([]Junction, error) {
 		jobs, err := t.JobsOf(ctx, v.Name)
 		following, _ := FollowingJob(jobs)
 		list[i] = Junction{Path: []byte(v.Path), Volume: v.Name, ID: v.ID, Follows: following.Location}
-		list[i].Excluded = isExcluded(jobs, InnerLocation(t.spec.Location.Name, v.Name, v.ID))
+		list[i].noteExclusion(jobs, InnerLocation(t.spec.Location.Name, v.Name, v.ID))
 		return err // includeInner reports the volume
 	})
 	return list, nil
@@ -241,6 +242,7 @@ type Inclusion struct {
 type outerRequest struct {
 	Job     uint64 `json:"job"`
 	Request uint64 `json:"request,omitempty"`
+	Archive bool   `json:"archive,omitempty"` // Spec.isArchive of the outer job
 }
 
 // includeInner passes the job's options and requests on to the inner volumes. The cursor keeps which
@@ -266,7 +268,7 @@ func (t *task) askInner(ctx context.Context) error {
 	}
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && t.cursor.Included < spec.Request,
-		Outer: outerRequest{Job: j.ID, Request: spec.Request},
+		Outer: outerRequest{Job: j.ID, Request: spec.Request, Archive: spec.isArchive()},
 	}
 	req.Options.Retention = spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
 	return t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // A nest is a site whose backups include the volume of a second one, once that is in its junction.
@@ -182,6 +183,42 @@ func TestExclusionHolds(t *testing.T) {
 	must(0, n.create(Now, 0))
 	n.wantBackups(4, 2)
 	n.guest.restored(0).wantTree(n.guest.tree())
+}
+
+// TestExcludedRootWithACL checks that the saved mode does not give the group what an ACL's mask shows.
+func TestExcludedRootWithACL(t *testing.T) {
+	s := newSource(t)
+	list := []acl.POSIXEntry{
+		{Tag: acl.POSIXOwner, Bits: 7},
+		{Tag: acl.POSIXUser, ID: 9, Bits: 7},
+		{Tag: acl.POSIXOwningGroup},
+		{Tag: acl.POSIXMask, Bits: 7},
+		{Tag: acl.POSIXOthers},
+	}
+	s.do(volume.SetAttr{Ino: root, Attr: cluster.SetAttr{Mask: cluster.SetACL, ACL: acl.POSIX{Access: list}.Encode()}})
+	if got := must(Exclude(t.Context(), s, "vault:site")).Root.Mode; got != 0o700 {
+		t.Errorf("the saved mode is %o", got)
+	}
+}
+
+// TestArchiveLeavesNoInnerSnapshot archives a junction's directory twice, and then gives the inner job a schedule.
+func TestArchiveLeavesNoInnerSnapshot(t *testing.T) {
+	n := newNest(t)
+	home := n.dir(root, "home", oneCopy)
+	n.do(volume.PinJunction{ID: 1, Target: 2, Path: "/home/j", Dirs: []cluster.Ino{home, n.dir(home, "j", oneCopy)}})
+	for i := range 2 {
+		must(0, n.requestArchive("/home"))
+		n.finish(TypeBackup)
+		n.wantBackups(i+1, i+1)
+		n.guest.wantNoSnapshots()
+	}
+	for range 2 {
+		must(n.Stores.Create(t.Context(), n.guest, n.guest.location, Now, func(o *Options) { o.Every = time.Hour }))
+		n.guest.finish(TypeBackup)
+	}
+	if last := n.guest.status(TypeBackup).Last; last.Full || last.Number != 4 {
+		t.Errorf("the second scheduled backup is %+v", last)
+	}
 }
 
 func TestOuterLocation(t *testing.T) {

@@ -35,6 +35,8 @@ type Status struct {
 	Remote   cluster.RemoteID `json:"-"`
 	// Directory is set for an archive. It is a path within the volume.
 	Directory []byte `json:"directory_base64,omitempty"`
+	// Root is set for an exclusion.
+	Root Root `json:"root,omitzero"`
 	// Target is the path that an extraction restores to, and Staging that of its unfinished copy.
 	Target   string  `json:"target,omitempty"`
 	Staging  string  `json:"staging,omitempty"`
@@ -107,7 +109,7 @@ func Statuses(v Volume) (list []Status) {
 
 func describe(v Volume, j *volume.Job) Status {
 	if j.Type == TypeExclusion {
-		return Status{Volume: v.Name(), ID: j.ID, Type: j.Type, Location: j.Name, State: Excluded}
+		return Status{Volume: v.Name(), ID: j.ID, Type: j.Type, Location: j.Name, State: Excluded, Root: rootOf(v.View())}
 	}
 	spec, c, _ := decodeJob(j) // the job reports an error itself
 	p := j.Progress

@@ -45,6 +45,9 @@ func (svc *backupService) ExcludeVolume(ctx context.Context, req api.ExclusionRe
 	if !req.Exclude {
 		return backup.EndExclusions(ctx, v, l.Name)
 	}
+	if err := svc.stores().Check(l); err != nil {
+		return err
+	}
 	if slices.ContainsFunc(backup.Statuses(v), func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && j.Location == l.Name }) {
 		return cluster.EINVAL.Errorf("%q holds the backups of volume %s itself: stop them with `hawser backup cancel`", l.Name, v.Name())
 	}

@@ -36,11 +36,9 @@ func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.
 // The live file's own times would also move with each write.
 func (e *env) showPast(a Attr) Attr {
 	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
-	live, _ := e.View.Inode(a.Ino)
-	if live.Nlink == 0 {
-		if _, successor := e.View.Whereabouts(a.Ino); successor.Ino != 0 {
-			live = successor
-		}
+	_, live := e.View.Whereabouts(a.Ino)
+	if live.Ino == 0 {
+		live, _ = e.View.Inode(a.Ino)
 	}
 	if live.Ino != 0 && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
 		offset := 1 + crc32.ChecksumIEEE(fmt.Append(nil, volume.PermissionsOf(&live)))%(1<<changeShift-1)

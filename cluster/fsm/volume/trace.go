@@ -10,7 +10,7 @@ import (
 // handle leads to no directory. A trace therefore records where a regular file that a snapshot contains
 // has gone. The trace lasts as long as the history has a version of the inode.
 
-// FeatureTraces is the feature of Rename.Traced and Remove.Traced.
+// FeatureTraces is the feature of the field Traced of Rename, Remove, RemoveTree and UndoRemoval.
 var FeatureTraces = fsm.Feature{Name: "traces of the files in snapshots", Level: cluster.Level11}
 
 // A fileName is a name in a directory.
@@ -83,7 +83,11 @@ func (v View) Whereabouts(ino cluster.Ino) (dir cluster.Ino, successor cluster.A
 	if !ok {
 		return 0, cluster.Attr{}
 	}
-	if n, _ := v.Inode(ino); n.Nlink > 0 {
+	n, _ := v.Inode(ino)
+	if _, inTrash := v.Removal(ino); inTrash {
+		n.Nlink--
+	}
+	if n.Nlink > 0 {
 		// The file can have further names, and jobs move files without a trace.
 		if e, _ := v.Lookup(t.last.dir, t.last.name); e.Ino != ino || n.Nlink > 1 {
 			return 0, cluster.Attr{}

@@ -367,3 +367,30 @@ func TestMovedFileLeavesATrace(t *testing.T) {
 		t.Errorf("the trace leads to directory %d", dir)
 	}
 }
+
+// The second snapshot has the file in the trash.
+func TestTraceFollowsAFileThroughTheTrash(t *testing.T) {
+	w := newMetered(t, 0)
+	file, private := w.create("file"), w.mkdirs(cluster.RootIno, "private")[0]
+	want := func(when string, wantDir, wantSuccessor cluster.Ino) {
+		w.check()
+		if dir, successor := w.view.Whereabouts(file); dir != wantDir || successor.Ino != wantSuccessor {
+			t.Errorf("%s, the trace leads to directory %d and file %d", when, dir, successor.Ino)
+		}
+	}
+	remove := func(dir cluster.Ino) {
+		c := w.removalOf(dir, "file")
+		c.Traced = true
+		w.must("", c)
+	}
+	w.snapshot("first")
+	remove(cluster.RootIno)
+	want("in the trash", cluster.RootIno, w.create("file"))
+	w.snapshot("second")
+	w.must("", UndoRemoval{Ino: file, Dir: private, Name: "file", Traced: true})
+	want("after the undo", private, 0)
+	remove(private)
+	w.free(file, 1)
+	want("after freeing", private, w.add(private, "file", cluster.TypeRegular))
+	w.replay()
+}

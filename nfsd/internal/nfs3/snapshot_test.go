@@ -224,6 +224,11 @@ func TestSnapshotFollowsName(t *testing.T) {
 	hide := func(r *rig, name string) {
 		r.ok(procRename, r.root, name, r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
 	}
+	trash := func(r *rig) cluster.Ino {
+		ino := r.file(r.lookup(r.root, "f")).Ino
+		r.group.do(volume.RemoveTree{Dir: cluster.RootIno, Name: "f", Ino: ino, Path: "/f", Due: 1 << 62, Traced: true})
+		return ino
+	}
 	for name, c := range map[string]struct {
 		change func(r *rig)
 		reads  bool
@@ -244,6 +249,15 @@ func TestSnapshotFollowsName(t *testing.T) {
 			r.ok(procRemove, r.root, "f")
 			r.uid = 3
 			r.create("f", 0o600)
+		}, false},
+		"put into the trash, and created again": {func(r *rig) {
+			trash(r)
+			r.create("f", 0o600)
+		}, false},
+		"put into the trash": {func(r *rig) { trash(r) }, true},
+		"restored from the trash out of reach": {func(r *rig) {
+			private := r.file(r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque)
+			r.group.do(volume.UndoRemoval{Ino: trash(r), Dir: private.Ino, Name: "f", Traced: true})
 		}, false},
 		"removed": {func(r *rig) { r.ok(procRemove, r.root, "f") }, true},
 		"rotated": {func(r *rig) {

@@ -53,9 +53,9 @@ func (k *quotaCheck) load(key, val []byte) (ok bool) {
 		fields := k.state.fields()
 		ok = parseNumbers(val, fields[:]...)
 	case usageUncounted:
-		var cookie uint64
-		ok = parseNumbers(val, &cookie)
-		k.queue[cluster.Ino(id)] = cookie
+		var q queuedDir
+		q, ok = parseQueuedDir(val)
+		k.queue[cluster.Ino(id)] = q.cookie
 	case usageMetadata:
 		ok = parseNumbers(val, &k.metadataPosition)
 	case usageReserved:

@@ -12,7 +12,8 @@ var featureMoveTree = fsm.Feature{Name: "moves of trees", Level: cluster.Level11
 
 // MoveTree moves the file or tree at From, which must be Ino, to the unused path To, with root's privileges. It has
 // the effect of a RemoveTree and an UndoRemoval, but the tree is never in the trash. So it crosses quota trees
-// whatever their limits are, and CountQuotas then moves the usage. Repeating the command has no further effect.
+// whatever their limits are, and CountQuotas then moves the usage, also that of files with hard links.
+// Repeating the command has no further effect.
 //
 // It fails with ENOENT if From is missing or another inode, ESTALE if the directory of To is missing, EEXIST if
 // To is taken, EINVAL if To is in the tree, EROFS if Ino or one of the two directories is immutable, and the
@@ -75,7 +76,8 @@ func applyMoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *MoveTree, dst []byte) ([]byte
 		n.joinTree(tx, &dir)
 		return dst, errno
 	}
-	errno := moveEntry(tx, &rec, &n, &from, &e, &dir, name)
+	errno, old := moveEntry(tx, &rec, &n, &from, &e, &dir, name), n.quota.tree
 	n.joinAsChild(tx, &dir)
+	n.noteOrigin(tx, old)
 	return dst, errno
 }

@@ -9,7 +9,7 @@ import (
 // More kinds of keys under prefixUsage. Kinds 1 to 3 are those of QuotaKey.
 const (
 	usageQuotaState  uint8 = 4 // id 0
-	usageUncounted   uint8 = 5 // id: a directory; value: the last cookie that was counted
+	usageUncounted   uint8 = 5 // id: a directory; value: a queuedDir
 	usageReservation uint8 = 6 // id: a file, followed by its epoch and the range's end; value: its start
 	usageReserved    uint8 = 7 // id: a disk class; value: the footprint of all reservations
 	usageDefault     uint8 = 8 // id: QuotaUser or QuotaGroup; value: a defaultRecord

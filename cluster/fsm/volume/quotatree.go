@@ -63,8 +63,11 @@ func (n *inode) moveToTree(tx *fsm.Tx, tree uint64, enforce bool) {
 }
 
 // joinTree establishes the rule for n, an existing inode with a name in dir. It does not
-// enforce limits. It returns the depth of dir if it had to visit its ancestors.
-func (n *inode) joinTree(tx *fsm.Tx, dir *inode) (depth int) {
+// enforce limits.
+func (n *inode) joinTree(tx *fsm.Tx, dir *inode) { n.joinTreeFrom(tx, dir, 0) }
+
+// joinTreeFrom is joinTree with the queuedDir.origin of dir. It returns the depth of dir if it had to visit its ancestors.
+func (n *inode) joinTreeFrom(tx *fsm.Tx, dir *inode, origin uint64) (depth int) {
 	n.followIntoBin(tx, dir)
 	tree := dir.quota.tree
 	if n.quota.tree == tree {
@@ -80,11 +83,11 @@ func (n *inode) joinTree(tx *fsm.Tx, dir *inode) (depth int) {
 		return 0
 	}
 	if n.quota.linked = n.Type != cluster.TypeDirectory && n.Nlink > 1; n.quota.linked {
-		// The file only moves inwards. The count may have passed its other names, so it
-		// must not take a tree from dir that is out of date.
+		// The file only moves inwards, or along with a moved tree. The count may have passed its
+		// other names, so it must not take a tree from dir that is out of date.
 		root := loadTree(tx, n.quota.tree).Dir
 		switch depth = ancestors(tx, dir); {
-		case depth <= maxAncestors && (root == 0 || within(tx, dir, root)):
+		case depth <= maxAncestors && (root == 0 || n.quota.tree == origin || within(tx, dir, root)):
 			tree = dir.finalTree(tx)
 		case root != 0: // in too deep a directory, only a file without a tree moves
 			tree = n.quota.tree

@@ -5,6 +5,7 @@ import (
 	"math"
 	"path"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -302,6 +303,37 @@ func TestMoveBetweenQuotaTrees(t *testing.T) {
 		t.Errorf("the tree has arrived at %d, or has lost its snapshot or its seal", arrived)
 	}
 	w.replay()
+}
+
+// Files with several names go along, except for one that counts towards a quota within the tree.
+func TestLinkedFilesFollowAMove(t *testing.T) {
+	for _, limited := range []bool{true, false} {
+		w := newMetered(t, 0)
+		dirs, to := w.mkdirs(cluster.RootIno, "from", "tree", "deeper", "inner"), w.mkdirs(cluster.RootIno, "to")[0]
+		for i, dir := range dirs[1:] {
+			file := w.add(dir, "f", cluster.TypeRegular)
+			w.must("a", writeZeros(file, 0, 10))
+			w.must("", Link{Ino: file, Dir: dirs[min(i+1, 2)], Name: "link" + strings.Repeat("s", i)})
+		}
+		from, inner := treeAt(dirs[0]), treeAt(dirs[3])
+		w.must("", SetQuota{Target: from})
+		w.must("", SetQuota{Target: inner})
+		var want uint64
+		if limited {
+			w.must("", SetQuota{Target: treeAt(to)})
+			want = 30
+		}
+		w.countQuotas()
+		w.must("", w.moveOf("/from/tree", "/to/tree"))
+		w.check()
+		w.countQuotas()
+		w.check()
+		used := func(q QuotaTarget) uint64 { return w.view.Quota(q).Used.Bytes }
+		if used(from) != 0 || used(treeAt(to)) != want || used(inner) != 10 {
+			t.Errorf("the old quota has %d bytes, the new one %d, and the inner one %d", used(from), used(treeAt(to)), used(inner))
+		}
+		w.replay()
+	}
 }
 
 func TestRefusedMoveChangesNothing(t *testing.T) {

@@ -89,6 +89,10 @@ var approaches = []approach{
 		s.on(1, `hawser rm undo /main/shared/restored --to /main/shared/undone`)
 		s.in(s.ordinary, `private shared/undone`)
 	}},
+	{"moves", "mv", func(s *readmeSite) {
+		s.on(1, `hawser mv /main/shared/undone /main/shared/moved`)
+		s.in(s.ordinary, `private shared/moved`)
+	}},
 	{"packs", "dataset pack", func(s *readmeSite) {
 		s.in(s.ordinary, `for format in webdataset erofs; do
 			$alice hawser dataset pack shared/open shared/$format --format $format; private shared/$format; done`)
@@ -145,7 +149,7 @@ var withoutApproach = map[string]string{
 	"it names a file that the administrator supplies": `api.tls_cert, api.tls_key, web.token_file, web.tls_cert, web.tls_key,
 		nfs.keytab, nfs.tls_cert, nfs.tls_key, nfs.tls_client_ca, addresses.hook, health.hook, remotes.directories`,
 	"it neither shows a file's contents nor puts them in a new place": `address *, apply, audit, cert *, check, clients, completion *,
-		config *, deletions *, df, disk *, doctor, du, events, export *, file, find, health, jobs, key *, locks *, pool *, quota *,
+		config *, deletions *, df, disk *, doctor, du, events, export *, file, find, health, jobs, key *, locks *, mkdir, pool *, quota *,
 		rebalance *, remote *, repair *, safe-to-stop, scrub *, status, token *, top, upgrade *, version,
 		backup, backup cancel, backup list, backup promote, backup prune, backup status, backup verify,
 		class, class cancel, class conversions, class get, class list, csi, data,

@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -16,7 +17,8 @@ func init() {
 	}})
 }
 
-// movedTreeCommands moves a directory with a file into a quota tree.
+// movedTreeCommands moves a directory with a file into a quota tree. A second directory leaves that tree, and stays
+// uncounted. A file of a snapshot then goes through the trash.
 func movedTreeCommands() [][]byte {
 	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
 	limited, tree := l.create(cluster.RootIno, "limited", cluster.TypeDirectory), l.create(cluster.RootIno, "tree", cluster.TypeDirectory)
@@ -24,5 +26,11 @@ func movedTreeCommands() [][]byte {
 	l.add(volume.AtPath{Path: "/limited", Dir: limited, Command: volume.SwapQuota{Target: volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(limited)}}})
 	l.add(volume.MoveTree{Ino: tree, From: "/tree", To: "/limited/moved", Keep: []cluster.Ino{cluster.RootIno}})
 	l.add(volume.CountQuotas{})
+	leaving := l.create(limited, "leaving", cluster.TypeDirectory)
+	file := l.create(leaving, "b", cluster.TypeRegular)
+	l.add(volume.MoveTree{Ino: leaving, From: "/limited/leaving", To: "/left"})
+	l.add(volume.CreateSnapshot{Name: "traced"})
+	l.add(volume.RemoveTree{Dir: leaving, Name: "b", Ino: file, Path: "/left/b", Due: math.MaxInt64, Traced: true})
+	l.add(volume.UndoRemoval{Ino: file, Dir: leaving, Name: "back", Traced: true})
 	return l.commands
 }

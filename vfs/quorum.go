@@ -20,6 +20,8 @@ var ErrNoQuorum = fmt.Errorf("vfs: the volume has no quorum: %w", cluster.EAGAIN
 type QuorumFS interface {
 	// LostQuorum waits for a volume's quorum, and reports whether it has given up as with ErrNoQuorum.
 	LostQuorum(ctx context.Context, id VolumeID) bool
+	// AwaitQuorum waits for a volume's quorum, however long that takes.
+	AwaitQuorum(ctx context.Context, id VolumeID) error
 	// AnyQuorumLost reports whether LostQuorum would return true at once for some volume.
 	AnyQuorumLost() bool
 	// SyncedAfter reports whether the local replica has applied a read index that was requested after t,
@@ -38,6 +40,16 @@ func (s *System) LostQuorum(ctx context.Context, id VolumeID) bool {
 	}
 	_, err := m.replica.readIndexFor(newRepeatable(ctx))
 	return errors.Is(err, ErrNoQuorum)
+}
+
+// AwaitQuorum implements QuorumFS.
+func (s *System) AwaitQuorum(ctx context.Context, id VolumeID) error {
+	m := (*s.mounts.Load())[id]
+	if m == nil {
+		return cluster.ESTALE
+	}
+	_, err := m.replica.readIndex(ctx)
+	return err
 }
 
 // AnyQuorumLost implements QuorumFS.

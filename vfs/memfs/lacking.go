@@ -22,6 +22,9 @@ func (*FS) Revalidated(vfs.File, vfs.Attr) {}
 // LostQuorum returns false, because a volume needs no quorum.
 func (*FS) LostQuorum(context.Context, vfs.VolumeID) bool { return false }
 
+// AwaitQuorum returns at once.
+func (*FS) AwaitQuorum(context.Context, vfs.VolumeID) error { return nil }
+
 // AnyQuorumLost returns false.
 func (*FS) AnyQuorumLost() bool { return false }
 

@@ -484,7 +484,8 @@ func TestPossibleReplaysLeaveMemory(t *testing.T) {
 		r.mountOther()
 		other := r.lookup(r.fs.AppendHandle(nil, vfs.Root), "other")
 		r.start()
-		r.group.loseQuorum(time.Hour + 2*longOutage)
+		const outage = 2*longOutage + shared.PlaceWait/3
+		r.group.loseQuorum(time.Hour + outage)
 		time.Sleep(time.Hour)
 		r.group.clock.Add(int64(time.Hour))
 
@@ -502,7 +503,8 @@ func TestPossibleReplaysLeaveMemory(t *testing.T) {
 				reply.Release()
 				continue
 			}
-			equal(t, "the connection has lasted for the outage", time.Since(began) >= 2*longOutage, true)
+			// If it lasted longer, the client's new changes could replace the stored results.
+			equal(t, "time at which the connection ends", time.Since(began), outage)
 			_, expected := r.p.id.Sessions.Assign(replay.Key{}, r.p.id.Now())
 			equal(t, "repetitions are expected", expected, true)
 			synctest.Wait() // the WRITEs with places end

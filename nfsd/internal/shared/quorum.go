@@ -40,10 +40,11 @@ const maxPostponement = time.Hour
 
 // Postpone ends a WRITE without a session that has no places, and that Refuses does not refuse. Its data then waits in the client,
 // and not in the request memory that all clients share. The client sends it again with the same XID once its connection is
-// closed, which Postpone does when the volume has a quorum. The call's arguments become invalid.
+// closed, which Postpone does as soon as the volume has a quorum: from then on, new changes can replace the WRITE's stored result.
+// The call's arguments become invalid.
 func (id *Identity) Postpone(call *oncrpc.Call, volume vfs.VolumeID) oncrpc.AcceptStat {
 	call.Hold(maxPostponement, func(ctx context.Context) {
-		for id.FS.LostQuorum(ctx, volume) && wait.Sleep(ctx, PlaceWait) {
+		for id.FS.LostQuorum(ctx, volume) && id.FS.AwaitQuorum(ctx, volume) != nil && wait.Sleep(ctx, PlaceWait) {
 		}
 	})
 	id.Sessions.ExpectReplays(id.Now())

@@ -52,6 +52,7 @@ func (v View) DroppedLocks(yield func(*LockInfo) bool) {
 }
 
 // HostLocksToRestore returns the commands that take the locks of NFSv3 hosts again whose notes are not contested.
+// It omits the locks that are held again, so that an interrupted caller continues where it has stopped.
 func (v View) HostLocksToRestore() (locks []Lock) {
 	v.ClientStates(NoteClient, func(ino cluster.Ino, s *State) bool {
 		l, contested := ParseNote(slices.Clone(s.Owner), s.Digest)
@@ -60,7 +61,10 @@ func (v View) HostLocksToRestore() (locks []Lock) {
 		}
 		return true
 	})
-	return locks
+	return slices.DeleteFunc(locks, func(c Lock) bool {
+		own := ownLocks(v.Reader, &LockInfo{Ino: c.Ino, Owner: c.Owner, Start: c.Start, End: c.End})
+		return slices.ContainsFunc(own, func(l LockInfo) bool { return l.Start <= c.Start && c.End <= l.End && (l.Exclusive || !c.Exclusive) })
+	})
 }
 
 // LocksWithNotes yields each lock with the note that a recovery would leave for it.

@@ -90,7 +90,7 @@ func (f *localFile) noteTraits(x xattrs, names []string, d *Details) error {
 	if t.label != f.inherited.label {
 		d.lose(fmt.Sprintf("the SELinux label %.255q cannot be kept", t.label))
 	}
-	if t.project != f.inherited.project {
+	if t.project != 0 && t.project != f.inherited.project {
 		d.lose(fmt.Sprintf("the project ID %d cannot be kept", t.project))
 	}
 	for _, flag := range inheritedFlags {

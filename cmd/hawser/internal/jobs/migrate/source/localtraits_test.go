@@ -60,6 +60,24 @@ func TestTraitsAreReported(t *testing.T) {
 	}
 }
 
+// TestFileWithoutProjectLosesNothing has a file without a project ID in a directory that has one.
+func TestFileWithoutProjectLosesNothing(t *testing.T) {
+	file, err := os.Create(t.TempDir() + "/f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	x := xattrs{fd: int(file.Fd())}
+	if project, err := projectOf(x.fd); err != nil || project != 0 {
+		t.Skipf("the temporary directory has the project ID %d: %v", project, err)
+	}
+	var d Details
+	f := localFile{inherited: traits{project: 42}}
+	if err := f.noteTraits(x, nil, &d); err != nil || strings.Contains(strings.Join(d.Lost, ""), "project") {
+		t.Errorf("got the losses %q and %v", d.Lost, err)
+	}
+}
+
 func lossesOf(t *testing.T, dir, path string) string {
 	ctx := t.Context()
 	tree, err := Opener{Directories: []string{dir}}.Open(ctx, Location{Source: dir})

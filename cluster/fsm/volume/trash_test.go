@@ -288,14 +288,16 @@ func TestMoveBetweenQuotaTrees(t *testing.T) {
 	w.now += AtimeResolution
 	for range 2 {
 		w.must("", move)
-		if w.check(); w.view.DirAt("/left/\xff/inner") != dirs[2] || w.view.DirAt("/home/ana") != 0 || trashIno(w.view.Reader) != 0 {
+		w.check()
+		if w.view.DirAt("/left/\xff/inner") != dirs[2] || w.view.DirAt("/home/ana") != 0 || trashIno(w.view.Reader) != 0 {
 			t.Fatal("the move is incomplete, or has used the trash")
 		}
 	}
 	w.must("", w.moveOf("/left/\xff", "/left/ana"))
 	w.countQuotas()
 	home, moved := w.view.Quota(treeAt(dirs[0])), w.view.Quota(treeAt(dirs[1]))
-	if w.check(); home.Used.Bytes != 0 || moved.Used.Bytes != 10 || moved.Hard.Bytes != 99 || w.view.Quota(treeAt(left)).Used.Bytes != 10 {
+	w.check()
+	if home.Used.Bytes != 0 || moved.Used.Bytes != 10 || moved.Hard.Bytes != 99 || w.view.Quota(treeAt(left)).Used.Bytes != 10 {
 		t.Errorf("the old quota is %+v, and the tree's is %+v", home, moved)
 	}
 	past, _ := w.view.At(snapshot)
@@ -355,7 +357,8 @@ func TestRefusedMoveChangesNothing(t *testing.T) {
 	w.refuses(w.moveOf("/s/x", "/new"), cluster.EROFS)
 	w.refuses(w.moveOf("/j", "/new"), cluster.EPERM)
 	w.refuses(MoveTree{Ino: tree[1], From: "/t", To: "/new"}, cluster.ENOENT)
-	if w.check(); w.view.DirAt("/t/x") != tree[1] || w.view.EntryCount(root) != 4 || len(w.view.Removals()) > 0 {
+	w.check()
+	if w.view.DirAt("/t/x") != tree[1] || w.view.EntryCount(root) != 4 || len(w.view.Removals()) > 0 {
 		t.Error("a refusal has moved something")
 	}
 }
@@ -382,7 +385,8 @@ func TestRenameCannotRedirectACommandAtAPath(t *testing.T) {
 		w.must("", AtPath{"/out", dir, c})
 	}
 	w.countQuotas()
-	if w.check(); w.attrOf(dir).UID != 7 || w.view.EntryCount(dir) != 2 || w.view.DirAt("/out/child") != 0 {
+	w.check()
+	if w.attrOf(dir).UID != 7 || w.view.EntryCount(dir) != 2 || w.view.DirAt("/out/child") != 0 {
 		t.Errorf("the commands have left %+v", w.attrOf(dir))
 	}
 	w.replay()

@@ -23,7 +23,7 @@ func rmCommand() *cobra.Command {
 			"it until volumes.keep_removed has passed. Until it is freed, it takes space and counts against quotas.\n\n" +
 			"The command ends the seals that users have made within the tree. It refuses a tree that has any other seal,\n" +
 			"or that contains the root of an export or a junction.",
-		Example: "  hawser rm /main/scratch/run1\n  hawser rm /main/scratch/run2 --now\n  hawser rm list\n  hawser rm undo /main/scratch/run1",
+		Example: "  hawser rm /scratch/run1\n  hawser rm /scratch/run2 --now\n  hawser rm list\n  hawser rm undo /scratch/run1",
 	}
 	cmd.AddCommand(rmList(), rmUndo(), rmFree())
 	var req api.RemoveTreeRequest
@@ -94,7 +94,7 @@ func lossOfUndo(_ context.Context, c *call) []string {
 func rmList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list [PATH]", Short: "List the removed trees that are not freed yet", Args: cobra.MaximumNArgs(1),
-		Example: "  hawser rm list\n  hawser rm list /main/scratch",
+		Example: "  hawser rm list\n  hawser rm list /scratch",
 	}
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Removal, error) {
 		return c.Removals(ctx, c.optionalArg(0))
@@ -127,7 +127,7 @@ func rmUndo() *cobra.Command {
 		Use: "undo PATH", Short: "Restore a removed tree; it replaces nothing", Args: cobra.ExactArgs(1),
 		Long: "Restore a tree that `hawser rm` has removed, or what a migration or a lifecycle rule has deleted at and below PATH.\n" +
 			"The latter takes many steps, so repeat the command if it is interrupted.",
-		Example: "  hawser rm undo /main/scratch/run1\n  hawser rm undo /main/scratch/run1 --to /main/scratch/run1-old",
+		Example: "  hawser rm undo /scratch/run1\n  hawser rm undo /scratch/run1 --to /scratch/run1-old",
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp+" (default: the latest)")
 	to := cmd.Flags().String("to", "", "restore it at this new `path` in the same volume")
@@ -145,7 +145,7 @@ func rmUndo() *cobra.Command {
 func rmFree() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "free PATH", Short: "Free a removed tree now, so that its removal can no longer be undone", Args: cobra.ExactArgs(1),
-		Example: "  hawser rm free /main/scratch/run1",
+		Example: "  hawser rm free /scratch/run1",
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp)
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Removal, error) {

@@ -16,7 +16,9 @@ import (
 func TestPutTakesBack(t *testing.T) {
 	for name, setup := range map[string]func(w *world){
 		"a full disk, then copies": func(w *world) {
-			w.putErr[2], w.slow[1], w.slow[3] = cluster.ENOSPC, 50*time.Millisecond, 100*time.Millisecond
+			// A copy that has not begun when the attempt is lost is never sent, so the refusal takes a moment.
+			w.putErr[2], w.slow[2] = cluster.ENOSPC, time.Millisecond
+			w.slow[1], w.slow[3] = 50*time.Millisecond, 100*time.Millisecond
 		},
 		"copies, then a full disk":   func(w *world) { w.putErr[2], w.slow[2] = cluster.ENOSPC, 100*time.Millisecond },
 		"copies, then a broken disk": func(w *world) { w.putErr[2], w.slow[2] = cluster.EDISK, 100*time.Millisecond },

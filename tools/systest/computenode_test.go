@@ -10,12 +10,12 @@ import (
 	"github.com/hawserfs/hawser/tools/kclient"
 )
 
-// computeNodeFiles returns shell commands that write the files of docs/hpc.md, with the lab's addresses.
+// computeNodeFiles returns shell commands that write the files of docs/nfs.md, with the lab's addresses.
 // A code block names its file in a comment.
 func computeNodeFiles(t *testing.T) string {
 	var script strings.Builder
 	named := regexp.MustCompile(`(?m)^# (/etc/\S+)$`)
-	page := strings.ReplaceAll(readManual(t, "hpc.md"), "10.0.0.", kclient.Subnet+".")
+	page := strings.ReplaceAll(readManual(t, "nfs.md"), "10.0.0.", kclient.Subnet+".")
 	for _, block := range fencedBlock.FindAllStringSubmatch(page, -1) {
 		if name := named.FindStringSubmatch(block[2]); name != nil {
 			fmt.Fprintf(&script, "cat >%s <<'FILE'\n%sFILE\n", name[1], block[2])
@@ -45,7 +45,7 @@ const computeNodeSetup = writableEtc + `
 	}
 `
 
-// checkComputeNode installs the files of docs/hpc.md on a client of the cluster of prepareSite. The fstab line and the
+// checkComputeNode installs the files of docs/nfs.md on a client of the cluster of prepareSite. The fstab line and the
 // autofs map must mount. The prologue must warm a directory with the rights of the job's user, and succeed without
 // waiting, whatever the job's comment is and also while the server is unreachable.
 // The client does all this in a mount namespace, because the guest keeps its own files in /mnt.

@@ -17,13 +17,13 @@ import (
 var update = flag.Bool("update", false, "rewrite the output that the manual shows for commands")
 
 // examplePages lists the pages whose console blocks checkExamples runs, in this order. The last one ends with a dead node.
-var examplePages = []string{"quotas.md", "snapshots.md", "training.md", "everyday.md"}
+var examplePages = []string{"quotas.md", "snapshots.md", "install.md"}
 
 // A scene is what an example needs beyond the cluster of prepareSite.
 type scene struct {
-	before, after func()
-	status        int    // the command's exit status
-	shows         string // a pattern that the output matches once the cluster has reached the state to be shown
+	before func()
+	status int    // the command's exit status
+	shows  string // a pattern that the output matches once the cluster has reached the state to be shown
 }
 
 // prepareSite turns the cluster into the one that the manual's examples describe. The writer has the server's
@@ -47,34 +47,18 @@ func prepareSite(c *testCluster, writer *client) {
 }
 
 // scenes returns the scenes of the examples, by command.
-func scenes(c *testCluster, reader *client) map[string]scene {
-	var finishReading func() (string, error)
-	read := func() {
-		finishReading = reader.keepWorking(`mount -t nfs4 ` + floating(0) + `:/main /mnt/nfs; touch /tmp/work.started
-			while test -e /tmp/work.hold; do
-				dd if=/mnt/nfs/projects/climate/2025.nc of=/dev/null bs=1M iflag=direct status=none; sleep 0.1
-			done
-			umount /mnt/nfs`)
-	}
-	stopReading := func() {
-		if _, err := finishReading(); err != nil {
-			c.t.Fatal(err)
-		}
-	}
+func scenes(c *testCluster) map[string]scene {
 	return map[string]scene{
-		"hawser status":     {shows: `^all is well`},
-		"hawser top --once": {before: read, after: stopReading, shows: `client2\n(?s:.*)2025.nc\n$`},
+		"hawser status": {shows: `^all is well`},
 		// For some seconds after the kill, health also reports the links to n3.
 		"hawser health": {before: func() { c.kill(3) }, status: 1, shows: `^WARNING: node n3 is down.*\n  ->.*\n(problem: volume.*\n){2}$`},
-
-		"hawser events --kind failover": {shows: `failing over`},
 	}
 }
 
 // checkExamples runs the commands in the console blocks of examplePages, on the cluster of prepareSite. The output
 // of each must have the shape of that in the manual. With -update, it rewrites the manual instead.
-func checkExamples(t *testing.T, c *testCluster, reader *client) {
-	unused := scenes(c, reader)
+func checkExamples(t *testing.T, c *testCluster) {
+	unused := scenes(c)
 	for _, page := range examplePages {
 		text := fencedBlock.ReplaceAllStringFunc(readManual(t, page), func(block string) string {
 			parts := fencedBlock.FindStringSubmatch(block)
@@ -125,9 +109,6 @@ func (c *testCluster) runExample(page string, step manualStep, s scene) (output 
 		}
 		return nil
 	})
-	if s.after != nil {
-		s.after()
-	}
 	return output
 }
 

@@ -51,7 +51,7 @@ func TestRecipeForReadAhead(t *testing.T) {
 		for name in udevadm systemd-udevd; do ln -s ` + udevadm + ` /tmp/bin/$name; done
 		systemd-udevd --daemon
 		gets vers=4.2 128`)
-	setUp := manualBlock(t, "hpc.md", "nfsconf")
+	setUp := manualBlock(t, "nfs.md", "nfsconf")
 	manualBlock(t, "../README.md", setUp)
 	run(setUp)
 	// On a busy machine, nfsrahead can miss a mount, as the manual says.
@@ -73,7 +73,7 @@ func TestRecipeForReadAhead(t *testing.T) {
 		gets vers=3,nolock,port=2049,mountport=2049,tcp 4096
 		tc qdisc add dev vec0 root netem delay 400ms; gets vers=4.2 4096; tc qdisc del dev vec0 root`)
 
-	random := strings.NewReplacer("ADDRESS", server, "/random", "/mnt/random").Replace(manualBlock(t, "training.md", "nosharecache"))
+	random := strings.NewReplacer("ADDRESS", server, "/random", "/mnt/random").Replace(manualBlock(t, "nfs.md", "nosharecache"))
 	run("mount -t nfs4 -o ro $server:/main /mnt/nfs\n" + random + `is "$(ahead /mnt/nfs) $(ahead /mnt/random)" "4096 128"`)
 }
 
@@ -127,8 +127,8 @@ func (u pythonUser) run(script string) string {
 	return out
 }
 
-// block returns the code block of docs/python.md that contains some words.
-func (u pythonUser) block(words string) string { return manualBlock(u.t, "python.md", words) }
+// block returns the code block of docs/training.md that contains some words.
+func (u pythonUser) block(words string) string { return manualBlock(u.t, "training.md", words) }
 
 func (u pythonUser) seal() {
 	u.t.Helper()
@@ -152,7 +152,7 @@ func (u pythonUser) warmStart(options, modules string) (calls, opens int) {
 	return calls, opens
 }
 
-// TestRecipesForPython runs docs/python.md as an ordinary user. One client prepares the environments and the
+// TestRecipesForPython runs the recipes of docs/training.md as an ordinary user. One client prepares the environments and the
 // dataset, and a client of another node uses them.
 func TestRecipesForPython(t *testing.T) {
 	testtier.FullOnly(t)

@@ -70,7 +70,7 @@ func (m siteMachine) do(script string) string {
 		strings.TrimPrefix(firstLine(script), "# "), siteShell, script)))
 }
 
-// TestSlurm builds the site of production.md's layout and hpc.md's files, with Debian's Slurm on two clients of different nodes.
+// TestSlurm builds the site of automation.md's layout and nfs.md's files, with Debian's Slurm on two clients of different nodes.
 func TestSlurm(t *testing.T) {
 	packages := recipeInput(t, "../../bin/unpacked/slurm")
 	c, files := startSite(t)
@@ -111,7 +111,7 @@ func startSite(t *testing.T) (*testCluster, string) {
 	write(files+"/group", siteGroups())
 	write(files+"/hawser-ca.crt", string(ca.CertPEM))
 	config := strings.NewReplacer(
-		"nfs: {lease: 15s}", manualBlock(t, "hpc.md", "group_lookup")+"api: {tls_cert: %[2]s/api.crt, tls_key: %[2]s/api.key}",
+		"nfs: {lease: 15s}", manualBlock(t, "nfs.md", "group_lookup")+"api: {tls_cert: %[2]s/api.crt, tls_key: %[2]s/api.key}",
 		"listen: {", `listen: {api: "%[3]s", `, "level: debug", "",
 	).Replace(nodeConfig)
 	lab, node := newLab(t, 3, 2), 0
@@ -128,7 +128,7 @@ func startSite(t *testing.T) (*testCluster, string) {
 	for i := range 2 {
 		c.must(1, "address", "add", floating(i)+"/24", "--home", fmt.Sprint("n", i+1))
 	}
-	write(files+"/layout.yaml", inLab(manualBlock(t, "production.md", "default_acl")))
+	write(files+"/layout.yaml", inLab(manualBlock(t, "automation.md", "default_acl")))
 	write(files+"/slurm.yaml", `directories: [{path: /main/slurm, mode: "0700", user: 64030}, {path: /scratch/jobs, mode: "1777"}]`)
 	for _, file := range []string{"/layout.yaml", "/slurm.yaml"} {
 		if out := c.must(1, "apply", "-f", files+file); strings.Contains(out, "keep what the purge rule") {
@@ -136,14 +136,14 @@ func startSite(t *testing.T) (*testCluster, string) {
 		}
 	}
 	c.must(1, "apply", "-f", files+"/layout.yaml", "--dry-run", "--exit-code")
-	_, create, _ := strings.Cut(manualBlock(t, "hpc.md", "token create"), "hawser ")
+	_, create, _ := strings.Cut(manualBlock(t, "nfs.md", "token create"), "hawser ")
 	create, _, _ = strings.Cut(create, ">")
 	token, err := c.nodes[0].Command(t.Context(), append(strings.Fields(create), "--config", c.nodes[0].Config())...).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	write(files+"/hawser.token", string(token))
-	write(files+"/slurm.conf", slurmConfig+manualBlock(t, "hpc.md", "StateSaveLocation="))
+	write(files+"/slurm.conf", slurmConfig+manualBlock(t, "nfs.md", "StateSaveLocation="))
 	c.waitHealthy(testtier.Guard)
 	return c, files
 }
@@ -158,7 +158,7 @@ func bootSiteMachine(t *testing.T, c *testCluster, i int, packages, files string
 		cd /run/host%s; cat passwd >/etc/passwd; cat group >/etc/group; cp slurm.conf hawser-ca.crt /etc/slurm
 		install -o slurm -m 600 hawser.token /etc/slurm; chmod +x /etc/slurm/hawser-*
 		echo CgroupPlugin=cgroup/v1 >/etc/slurm/cgroup.conf
-		mount -a -t nfs4`, hosts, manualBlock(t, "hpc.md", "/main/slurm"), files))
+		mount -a -t nfs4`, hosts, manualBlock(t, "nfs.md", "/main/slurm"), files))
 	return m
 }
 

@@ -50,5 +50,5 @@ func TestTrainingTools(t *testing.T) {
 	checkSelfService(t, c, writer, reader)
 	prepareSite(c, writer)
 	checkComputeNode(t, reader)
-	checkExamples(t, c, reader)
+	checkExamples(t, c)
 }

@@ -4,7 +4,7 @@ import "github.com/hawserfs/hawser/nfsd/proto"
 
 // remarks describes each operation's limits, or what clients do without it.
 var remarks = map[proto.Op]string{
-	proto.OpAllocate:           "[reserves space](quotas.md#reservations)",
+	proto.OpAllocate:           "[reserves space](../quotas.md#reservations)",
 	proto.OpClone:              "within a volume; offsets and length are multiples of 4 KiB, but the range may end at the source's end",
 	proto.OpCommit:             "covers the whole file",
 	proto.OpCopy:               "shares data within a volume, at any alignment. Between volumes: asynchronous from 8 MiB if the client allows it and has a back channel, otherwise 32 MiB per call",
@@ -29,7 +29,7 @@ var remarks = map[proto.Op]string{
 	proto.OpGetDirDelegation:   "sealed directories only; no notifications",
 	proto.OpGetdevicelist:      "Linux never sends these",
 	proto.OpLayoutcommit:       "changes nothing: data servers commit every WRITE",
-	proto.OpLayoutget:          "file layouts of whole files; see [pNFS](nfs.md#pnfs)",
+	proto.OpLayoutget:          "file layouts of whole files; see [pNFS](../nfs.md#pnfs)",
 	proto.OpLayouterror:        "not used with file layouts",
 	proto.OpLayoutstats:        "not used with file layouts",
 	proto.OpCopyNotify:         "between clusters, clients read and write instead",
@@ -40,10 +40,10 @@ var attrRemarks = map[int]string{
 	proto.AttrCaseInsensitive: "false",
 	proto.AttrNamedAttr:       "false",
 	proto.AttrChange:          "derived from the volume's log index; monotonic",
-	proto.AttrAclsupport:      "ALLOW and DENY; see [ACLs](security.md#users-and-acls)",
+	proto.AttrAclsupport:      "ALLOW and DENY; see [ACLs](../security.md#users-and-acls)",
 	proto.AttrFSLocations:     "empty, except for a volume of another pool",
-	proto.AttrFSLayoutTypes:   "only with [pNFS](nfs.md#pnfs)",
-	proto.AttrMdsthreshold:    "only with [pNFS](nfs.md#pnfs)",
+	proto.AttrFSLayoutTypes:   "only with [pNFS](../nfs.md#pnfs)",
+	proto.AttrMdsthreshold:    "only with [pNFS](../nfs.md#pnfs)",
 	proto.AttrFileid:          "never reused",
 	proto.AttrMaxread:         "1 MiB",
 	proto.AttrMaxwrite:        "1 MiB",
@@ -55,7 +55,7 @@ var attrRemarks = map[int]string{
 	proto.AttrSpaceAvail:      "user bytes, before replication",
 	proto.AttrSpaceUsed:       "user bytes, before replication",
 	proto.AttrTimeAccess:      "like relatime, a few seconds late; an open counts as a read; not updated if the file changes in those seconds, so a restored time stays",
-	proto.AttrTimeDelegAccess: "only with [`nfs.delegated_times`](locks.md#delegated-times)",
-	proto.AttrTimeDelegModify: "only with [`nfs.delegated_times`](locks.md#delegated-times)",
+	proto.AttrTimeDelegAccess: "only with [`nfs.delegated_times`](../locks.md#delegated-times)",
+	proto.AttrTimeDelegModify: "only with [`nfs.delegated_times`](../locks.md#delegated-times)",
 	proto.AttrTimeCreate:      "shown by Linux 6.17 and later; setting it succeeds but changes nothing",
 }

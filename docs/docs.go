@@ -5,5 +5,5 @@ import "embed"
 
 // Files holds the pages, and the drawings that they show.
 //
-//go:embed *.md *.svg
+//go:embed *.md *.svg dev/*.md dev/*.svg
 var Files embed.FS

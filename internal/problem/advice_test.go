@@ -89,7 +89,7 @@ func productTexts(t *testing.T) map[string][]string {
 			return fs.SkipDir
 		}
 		ext := filepath.Ext(path)
-		if err != nil || skipped || d.IsDir() || !strings.Contains(" .go .md .sh .txt .html .yaml ", " "+ext+" ") {
+		if err != nil || skipped || d.IsDir() || !strings.Contains(" .go .md .sh .txt .html .js .json .service .yaml ", " "+ext+" ") {
 			return err
 		}
 		content, err := os.ReadFile(filepath.Join(root, path))

@@ -6,10 +6,10 @@
 //
 // # Adding a kind
 //
-//  1. Declare a Kind in kinds.go. Scripts match on its value, so that can never change.
-//  2. Add its row to the table kinds, with its subject, its meaning and a runbook, which is a heading
-//     in the manual. An outage text makes it critical. Then run "make generate", which updates
-//     docs/health.md.
+//  1. Declare a Kind in names.go. Scripts match on its value, so that can never change.
+//  2. Add its row to the table kinds, with its subject, its meaning and its remedy. A remedy of several
+//     steps also needs a runbook, which is a heading in the manual. An outage text makes the kind
+//     critical. Then run "make generate", which updates docs/health.md.
 //  3. Report it with List.Add in cluster/member/problems.go, or with Status.Report in server/backend.
 //     Never append to Status.Problems directly.
 //  4. In tests, look for the kind with status.Details.Has, and not for its text.

@@ -1,213 +1,6 @@
 package problem
 
-import (
-	"slices"
-	"time"
-)
-
-// PanicShownFor is how long a recovered panic remains a problem.
-const PanicShownFor = 10 * time.Minute
-
-// A Kind identifies a class of problems. The values appear in JSON and as a metric's label,
-// so they never change.
-type Kind string
-
-// Kinds whose subject is a node.
-const (
-	NotMember       Kind = "not-member"
-	NodeDataMissing Kind = "node-data-missing" // its disks belong to a cluster of which node.data knows nothing
-	NotServing      Kind = "not-serving"
-	SelfSick        Kind = "self-sick"
-	NodeSick        Kind = "node-sick"
-	NodeDown        Kind = "node-down"
-	RackDown        Kind = "rack-down" // the subject is the rack
-	NodeCrashing    Kind = "node-crashing"
-	NodeSlow        Kind = "node-slow" // its node.data disk, CPU or link is far slower than its peers
-	NodeCloned      Kind = "node-cloned"
-	ReplicaBehind   Kind = "replica-behind"
-	NodeDataShort   Kind = "node-data-short"
-	StuckRequests   Kind = "stuck-requests"
-	RequestPanicked Kind = "request-panicked"
-	CommandPanicked Kind = "command-panicked"
-	Descriptors     Kind = "descriptors"
-	ConnectionLimit Kind = "connection-limit"
-	LogBlocked      Kind = "log-blocked"
-	AccessLog       Kind = "access-log"
-	CheckFailed     Kind = "check-failed" // `hawser doctor` finds an error on the node
-	Component       Kind = "component"    // a disk, cache or address of the node cannot be used
-)
-
-// Kinds whose subject is a node that has broken links.
-const (
-	LinkBroken      Kind = "link-broken"      // the node runs, but some others cannot call it
-	NodeUnreachable Kind = "node-unreachable" // nothing is heard of the node, and no leader has declared it down
-	CutOff          Kind = "cut-off"
-	LinkNarrow      Kind = "link-mtu" // only small packets pass between the node and some others
-	LinkLossy       Kind = "link-lossy"
-	LinkFlapping    Kind = "link-flapping"
-)
-
-// Kinds whose subject is a store.
-const (
-	StoreFailed Kind = "store-failed"
-	StoreDown   Kind = "store-down"
-	StoreIdle   Kind = "store-idle" // its node is sick
-	StoreFull   Kind = "store-full"
-	StoreSlow   Kind = "store-slow"
-	CorruptCopy Kind = "corrupt-copy"
-
-	StoreUnresponsive Kind = "store-unresponsive"
-	StoreIncomplete   Kind = "store-incomplete"
-)
-
-// Kinds whose subject is a group.
-const (
-	NoLeader       Kind = "no-leader"
-	GroupStalled   Kind = "group-stalled" // its leader completes no commit
-	ReplicaDiffers Kind = "replica-differs"
-	VotersMissing  Kind = "voters-missing"
-)
-
-// Kinds whose subject is a volume.
-const (
-	FenceDeferred   Kind = "fence-deferred"
-	DataUnavailable Kind = "data-unavailable"
-	DataLost        Kind = "data-lost"
-	DataDegraded    Kind = "data-degraded"
-	UnderReplicated Kind = "under-replicated"
-	DependsOnNode   Kind = "depends-on-node"
-	WritesBlocked   Kind = "writes-blocked"
-	ClassBlocked    Kind = "class-blocked" // for a class that may no longer be in use
-	NoSpace         Kind = "no-space"
-	MetadataFull    Kind = "metadata-full"
-	NoSpareSpace    Kind = "no-spare-space"
-	SpaceReturning  Kind = "space-returning"
-	SpaceHeld       Kind = "space-held" // space is short, and removing files does not free it yet
-	RepairBlocked   Kind = "repair-blocked"
-	JobFailing      Kind = "job-failing"
-	DeletionsBraked Kind = "deletions-braked"
-	DeletionsPaused Kind = "deletions-paused"
-	BackupLag       Kind = "backup-lag"
-	SealWaiting     Kind = "seal-waiting"
-	RuleWaiting     Kind = "rule-waiting" // for a file whose close a crash may have lost
-	RuleSkips       Kind = "rule-skips"
-
-	BackupIncomplete Kind = "backup-incomplete"
-	BackupPlain      Kind = "backup-plain"
-	BackupUncovered  Kind = "backup-uncovered" // the subject is / for the configuration
-)
-
-// Kinds whose subject is a floating address.
-const (
-	AddressUnserved Kind = "address-unserved"
-	AddressCutOff   Kind = "address-cut-off"
-	AddressConflict Kind = "address-conflict"
-	SlowTakeover    Kind = "slow-takeover"
-	AddressUnrouted Kind = "address-unrouted"
-	HookFailing     Kind = "hook-failing"
-)
-
-// Kinds that concern the clients' network.
-const (
-	ClientNetworkLost  Kind = "client-network-lost" // the subject is a node
-	AddressOffNetwork  Kind = "address-off-network" // the subject is a floating address on such a node
-	NFSPortClosed      Kind = "nfs-port-closed"     // the subject is a node
-	AddressUnusable    Kind = "address-unusable"    // the subject is a floating address
-	AddressesUnchecked Kind = "addresses-unchecked" // the subject is a node
-)
-
-// FailoverDisarmed has as its subject a leader of group 0 that could not fail an address over.
-const FailoverDisarmed Kind = "failover-disarmed"
-
-// DataServerUnreachable has as its subject a floating address that some pNFS clients cannot reach.
-const DataServerUnreachable Kind = "data-server-unreachable"
-
-// ClientNameClash has as its subject an NFSv4 client name that several machines use.
-const ClientNameClash Kind = "client-name-clash"
-
-// LookupFailing has as its subject a node on which DNS or the user database fails.
-const LookupFailing Kind = "lookup-failing"
-
-// Kinds that concern pools.
-const (
-	PoolDown       Kind = "pool-down"       // the subject is the pool
-	WrongPool      Kind = "wrong-pool"      // the subject is a node that is not in the pool of its configuration
-	VolumeOrphaned Kind = "volume-orphaned" // the subject is a volume that has had no replica since a recovery
-	MoveBlocked    Kind = "move-blocked"    // the subject is a volume
-
-	MovedLocksStranded Kind = "moved-locks-stranded" // the subject is a volume
-
-	MovedLocksHeld Kind = "moved-locks-held" // the subject is a volume
-	VolumeMissed   Kind = "volume-missed"    // the subject is a node that keeps a replica of a volume that a recovery has missed
-	GracePeriod    Kind = "grace-period"     // the subject is a pool whose clients reclaim their locks after a recovery
-	JunctionLost   Kind = "junction-lost"    // the subject is the path of a junction whose directory a recovery has lost
-)
-
-// Kinds whose subject is a recovered volume. Its garbage collection is held.
-const (
-	ReplicaNewer        Kind = "replica-newer"        // a node keeps a newer replica
-	RecoveryUnconfirmed Kind = "recovery-unconfirmed" // a newer replica may exist
-)
-
-// RDMAUnavailable has as its subject a node that has listen.rdma and cannot serve it.
-const RDMAUnavailable Kind = "rdma-unavailable"
-
-// AddressWithoutRDMA has as its subject a floating address whose node or interface does not serve RDMA, in a pool that uses it.
-const AddressWithoutRDMA Kind = "address-without-rdma"
-
-// Kinds about the time of day.
-const (
-	ClockOffset   Kind = "clock-offset" // the subject is a node
-	ClockJump     Kind = "clock-jump"
-	DeletionsHeld Kind = "deletions-held"
-)
-
-// Kinds that announce a planned outage.
-const (
-	Maintenance Kind = "maintenance"  // the subject is a node
-	Restarting  Kind = "restarting"   // the subject is a node that `hawser cluster restart` has reached
-	PoweredDown Kind = "powered-down" // it has no subject
-)
-
-// Kinds that warn before a disk is full.
-const (
-	StoreFilling    Kind = "store-filling"     // the subject is a store
-	NodeDataFilling Kind = "node-data-filling" // the subject is a node
-)
-
-// HealthHookFailing has as its subject a node on which health.hook fails.
-const HealthHookFailing Kind = "health-hook-failing"
-
-// RestoreUnfinished concerns the restore of a whole cluster, and has no subject.
-const RestoreUnfinished Kind = "restore-unfinished"
-
-// SettingsDiffer has as its subject a setting that must be the same on all nodes.
-const SettingsDiffer Kind = "settings-differ"
-
-// RemoteFailing has a remote as its subject.
-const RemoteFailing Kind = "remote-failing"
-
-// Kinds about keys and credentials.
-const (
-	SecretsUnreadable Kind = "secrets-unreadable" // the subject is a node
-	SecretLost        Kind = "secret-lost"        // the subject is a remote or an encryption key
-	RotationPaused    Kind = "rotation-paused"    // it has no subject
-)
-
-// Kinds about the certificates that the site supplies. The subject is the node that has the file, or a remote.
-const (
-	CertificateExpiring Kind = "certificate-expiring"
-	CertificateInvalid  Kind = "certificate-invalid" // it has expired, or is not valid yet
-)
-
-// Kinds without a subject.
-const (
-	AllStoresFull  Kind = "all-stores-full"
-	Security       Kind = "security"
-	Exports        Kind = "exports"
-	VolumesUnknown Kind = "volumes-unknown"
-	Other          Kind = "other" // reported as a sentence by a node of an older release
-)
+import "slices"
 
 // A definition holds what all problems of a kind share. In its texts, {} stands for the subject.
 type definition struct {
@@ -216,8 +9,8 @@ type definition struct {
 	outage  string // if set, the kind is critical
 	local   bool   // the outage affects only the clients of the reporting node
 	varies  bool   // some problems of the kind cause no outage, and are reported AsWarning
-	remedy  string // empty if the problem's text, or the problem that causes it, says what to do
-	runbook string // a section of the manual
+	remedy  string // what to do, in whole sentences
+	runbook string // a section of the manual that says more than the remedy, if there is one
 	causes  []Kind // the kinds that usually explain this one
 }
 
@@ -234,29 +27,30 @@ const (
 	freeSpace   = "Delete files or snapshots, or add disks."
 	confirmTime = "Check the date on the nodes. If it is wrong, correct it. If it is right, wait, or run `hawser cluster confirm-time`."
 	fixLink     = "Check the cables, ports and load between node {} and the others named."
-	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address."
+	fixHook     = "Fix the program in `addresses.hook` on the node that holds the address, whose log has its output. If only that node is affected, run `hawser address drain` for it."
 
 	renewCertificate = "Replace that certificate, or remove it if it is no longer used. The server rereads its files without a restart."
 )
 
 var kinds = map[Kind]definition{
 	NotMember: {
-		subject: "node", runbook: "operations.md#installing",
+		subject: "node", runbook: "install.md#forming-a-cluster",
 		meaning: "The node belongs to no cluster: it has not joined one yet, was removed, or is a clone of a member.",
 		outage:  "node {} is not an active member of a cluster", local: true,
 		remedy: "Run `hawser cluster init` on the first node, and `hawser cluster join` on the others.",
 	},
 	NodeDataMissing: {
-		subject: "node", runbook: "recovery.md#the-data-directory-is-missing",
+		subject: "node",
 		meaning: "The node has started without its `node.data`: that directory knows no cluster, although the disks belong to one.",
 		outage:  "node {} has started without its node.data", local: true,
-		remedy: "Mount node.data on node {}, and restart its server.",
+		remedy: "Mount node.data on node {}, and restart its server. If node.data is lost, run `hawser node replace` there.",
 	},
 	NotServing: {
-		subject: "node", runbook: "recovery.md#a-part-of-a-node-does-not-work",
+		subject: "node",
 		causes:  []Kind{NotMember, NodeDataMissing, SelfSick, NoLeader},
 		meaning: "The node has the role `nfs`, but serves no clients.",
 		outage:  "node {} is not serving NFS", local: true,
+		remedy: "Wait if node {} has just started. Otherwise fix the cause in the problem or in that node's log, such as a port that another server uses.",
 	},
 	SelfSick: {
 		subject: "node", runbook: "recovery.md#a-node-is-sick",
@@ -275,14 +69,14 @@ var kinds = map[Kind]definition{
 		remedy:  "Start node {} or fix its network. If it is lost permanently, run `hawser node replace` on a new machine of the same name, or `hawser node remove {}`.",
 	},
 	RackDown: {
-		subject: "rack", runbook: "recovery.md#a-rack-is-down", causes: []Kind{LinkBroken, LinkNarrow},
+		subject: "rack", runbook: "recovery.md#a-node-is-down", causes: []Kind{LinkBroken, LinkNarrow},
 		meaning: "No node of the rack responds. This problem replaces the problems of its nodes.",
 		remedy:  "Check the power and the switch of rack {}, and start its nodes.",
 	},
 	NodeCrashing: {
-		subject: "node", runbook: "recovery.md#a-node-keeps-crashing",
+		subject: "node",
 		meaning: "The node's server has crashed at least three times in a few minutes.",
-		remedy:  "Look for the cause in the server's log and the kernel's log on node {}. If the fix will take long, stop that node.",
+		remedy:  "Look for a panic in the server's log on node {}, and for the OOM killer in the kernel's log. If the fix will take long, stop that node.",
 	},
 	NodeSlow: {
 		subject: "node", runbook: "recovery.md#a-node-or-disk-is-slow",
@@ -310,11 +104,12 @@ var kinds = map[Kind]definition{
 		remedy:  "Stop the clone of node {}.",
 	},
 	ReplicaBehind: {
-		subject: "node", runbook: "recovery.md#a-replica-is-behind",
+		subject: "node",
 		meaning: "The node's replica of a Raft group lacks changes, and has yet to catch up.",
+		remedy:  "Wait, and keep the other nodes running. If node {} makes no progress, check its links, the disk of its node.data, and its log.",
 	},
 	NodeDataFilling: {
-		subject: "node", runbook: "monitoring.md#filling-disks",
+		subject: "node", runbook: "recovery.md#a-node-is-out-of-space",
 		meaning: "The disk of the node's `node.data` has passed the mark at which data disks get a warning.",
 		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there.",
 	},
@@ -324,17 +119,17 @@ var kinds = map[Kind]definition{
 		remedy:  "Enlarge the disk of node.data on node {}, or delete other programs' files there, or small files and snapshots through a mount.",
 	},
 	Descriptors: {
-		subject: "node", runbook: "recovery.md#a-node-is-short-of-file-descriptors",
+		subject: "node",
 		meaning: "The node is short of file descriptors, so it refuses new client connections.",
-		remedy:  "Raise the limit on open files of the server on node {}, or find the clients that open so many connections.",
+		remedy:  "Raise the limit on open files of the server on node {} (`LimitNOFILE` in its unit), or find the clients that open so many connections.",
 	},
 	ConnectionLimit: {
-		subject: "node", runbook: "recovery.md#a-node-has-too-many-connections",
+		subject: "node",
 		meaning: "The node has reached `nfs.max_connections`, so it refuses new client connections.",
 		remedy:  "Raise nfs.max_connections on node {} and restart it, or spread the clients over more nodes, or lower their nconnect.",
 	},
 	LogBlocked: {
-		subject: "node", runbook: "monitoring.md#the-log",
+		subject: "node",
 		meaning: "The node's log is late or has lost lines, because its reader does not keep up.",
 		remedy:  "Check the reader of the log on node {}, such as journald or the container runtime, and its disk.",
 	},
@@ -346,10 +141,12 @@ var kinds = map[Kind]definition{
 	StuckRequests: {
 		subject: "node", runbook: "monitoring.md#slow-operations", causes: anyOutage,
 		meaning: "NFS requests on the node have been running for over a minute.",
+		remedy:  "Fix the other problems first. `hawser events --kind slow` shows where requests have waited.",
 	},
 	Component: {
-		subject: "node", runbook: "recovery.md#a-part-of-a-node-does-not-work",
+		subject: "node",
 		meaning: "The node cannot use one of its parts, such as a disk, the disk cache or a floating address.",
+		remedy:  "Fix the cause that the problem names on node {}, such as a disk that is not mounted, the permissions of `cache.disk`, or a missing interface.",
 	},
 	HealthHookFailing: {
 		subject: "node", runbook: "monitoring.md#health-hook",
@@ -362,14 +159,14 @@ var kinds = map[Kind]definition{
 		remedy:  "Run `hawser doctor` on node {}.",
 	},
 	RequestPanicked: {
-		subject: "node", runbook: "monitoring.md#internal-errors",
+		subject: "node",
 		meaning: "An NFS request on the node has failed with an internal error in the last ten minutes.",
-		remedy:  "Search the log of node {} for \"panicked\". If the errors continue, run `hawser address drain {}`.",
+		remedy:  "Search the log of node {} for \"panicked\". If the errors continue, run `hawser address drain {}`. Report the error as a bug unless it names a disk.",
 	},
 	CommandPanicked: {
-		subject: "node", runbook: "monitoring.md#internal-errors",
+		subject: "node",
 		meaning: "A change of metadata has failed with an internal error on the node in the last ten minutes.",
-		remedy:  "Search the log of node {} for \"internal error\", and run `hawser check`.",
+		remedy:  "Search the log of node {} for \"internal error\", and run `hawser check`. Report the error as a bug unless it names a disk.",
 	},
 
 	LinkBroken: {
@@ -386,6 +183,7 @@ var kinds = map[Kind]definition{
 		subject: "node", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable, RackDown},
 		meaning: "Broken links separate this node from the leader or the quorum of a Raft group, so the node's clients wait.",
 		outage:  "node {} is cut off by broken links", local: true,
+		remedy: "Fix the firewalls and routes between node {} and the other nodes.",
 	},
 	LinkNarrow: {
 		subject: "node", runbook: "recovery.md#a-link-is-broken",
@@ -432,9 +230,10 @@ var kinds = map[Kind]definition{
 	StoreIdle: {
 		subject: "disk", runbook: "recovery.md#a-node-is-sick", causes: nodeLoss,
 		meaning: "The disk is not in use, because its node is sick.",
+		remedy:  "Fix the sick node of disk {}, or stop that node so that repair can start.",
 	},
 	StoreFilling: {
-		subject: "disk", runbook: "monitoring.md#filling-disks",
+		subject: "disk", runbook: "operations.md#capacity",
 		meaning: "The disk is within `store.warn_margin` of being full.",
 		remedy:  freeSpace,
 	},
@@ -456,13 +255,13 @@ var kinds = map[Kind]definition{
 		remedy:  "Restore the quorum: start the missing nodes or fix the network. Clients wait meanwhile.",
 	},
 	GroupStalled: {
-		subject: "group", runbook: "recovery.md#a-group-does-not-commit", causes: nodeLoss,
+		subject: "group", causes: nodeLoss,
 		meaning: "The Raft group has a leader, but completes no changes.",
 		outage:  "group {} completes no commit",
 		remedy:  "Check the links and the node.data disks of the voters of group {}. If they work, restart its leader.",
 	},
 	VotersMissing: {
-		subject: "group", runbook: "recovery.md#a-replica-is-behind", causes: append([]Kind{ReplicaBehind}, nodeLoss...),
+		subject: "group", causes: append([]Kind{ReplicaBehind}, nodeLoss...),
 		meaning: "The Raft group has fewer voters than its running nodes allow, so it survives fewer failures.",
 		remedy:  "Keep all nodes running. A node gets its votes once it has caught up.",
 	},
@@ -475,11 +274,13 @@ var kinds = map[Kind]definition{
 	FenceDeferred: {
 		subject: "volume", runbook: "recovery.md#a-pool-has-lost-its-quorum", causes: []Kind{NoLeader},
 		meaning: "The volume's clients wait after a failover, because the volume needs a quorum to complete it.",
+		remedy:  "Start the missing nodes of the pool of volume {}, or fix their network.",
 	},
 	DataUnavailable: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Some of the volume's data cannot be read, because too many of the disks that hold it are down.",
 		outage:  "volume {} has unreadable data",
+		remedy:  "Bring back the nodes or disks that are down. If they cannot return, `hawser check --lost` lists the affected files.",
 	},
 	DataLost: {
 		subject: "volume", runbook: "recovery.md#data-is-lost",
@@ -490,10 +291,12 @@ var kinds = map[Kind]definition{
 	DataDegraded: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "A disk that holds some of the volume's data is down, but the data is still readable.",
+		remedy:  "Bring back the node or disk that is down, or wait for the repair, which starts after `repair.after`.",
 	},
 	UnderReplicated: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Existing or new data of the volume has fewer copies than its class requires.",
+		remedy:  "Keep all nodes running, and follow `hawser repair status`. Bring back or add disks if too few are up.",
 	},
 	DependsOnNode: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
@@ -504,13 +307,15 @@ var kinds = map[Kind]definition{
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Writes with the class of the volume's root wait, because too few disks are available.",
 		outage:  "writes to volume {} are blocked",
+		remedy:  "Bring back or add disks, until the class of volume {} has enough for its `min_copies`.",
 	},
 	ClassBlocked: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: storeLoss,
 		meaning: "Writes with another class than that of the volume's root lack disks. That class may no longer be in use.",
+		remedy:  "If a directory of volume {} still has that class, bring back or add disks, or give the directory another class.",
 	},
 	SpaceHeld: {
-		subject: "volume", runbook: "recovery.md#removed-files-keep-their-space",
+		subject: "volume",
 		meaning: "Space is short, and removed files keep their space for up to ten minutes after a node's crash or removal. Writes that need it wait.",
 		remedy:  "Wait until then, or empty files with `truncate -s 0 FILE` before removing them.",
 	},
@@ -539,15 +344,18 @@ var kinds = map[Kind]definition{
 	RepairBlocked: {
 		subject: "volume", runbook: "recovery.md#data-lacks-copies", causes: append([]Kind{StoreFull}, storeLoss...),
 		meaning: "A repair, drain or rebalance of the volume's data cannot continue, usually because no disk can take the data.",
+		remedy:  "Run `hawser repair status` to see what is missing. Bring back the disks that are down, delete data, or add a disk.",
 	},
 	JobFailing: {
-		subject: "volume, if the job has one", runbook: "monitoring.md#background-jobs",
+		subject: "volume, if the job has one",
 		causes:  slices.Concat([]Kind{MetadataFull}, storeLoss, anyOutage),
 		meaning: "A background job keeps failing, or cannot continue.",
+		remedy:  "Remove the cause that the problem quotes. The job is retried by itself, and `hawser jobs` shows its last error.",
 	},
 	BackupLag: {
 		subject: "volume", runbook: "backup.md#jobs", causes: []Kind{JobFailing},
 		meaning: "The volume's last backup, or the last backup that a standby has applied, is overdue.",
+		remedy:  "Remove the cause that `hawser backup status` shows. If the backups only take too long, schedule them less often.",
 	},
 	DeletionsBraked: {
 		subject: "volume", runbook: "lifecycle.md#the-brake",
@@ -608,51 +416,55 @@ var kinds = map[Kind]definition{
 		subject: "address", runbook: "recovery.md#a-link-is-broken", causes: []Kind{LinkBroken, LinkNarrow, NodeUnreachable, RackDown},
 		meaning: "Broken links separate the address's node from the leader or the quorum of a Raft group, so the address's clients wait.",
 		outage:  "address {} is cut off by broken links",
+		remedy:  "Fix the firewalls and routes between the node of address {} and the other nodes.",
 	},
 	AddressConflict: {
 		subject: "address", runbook: "recovery.md#a-floating-address-is-not-served",
 		meaning: "The floating address is also a static address of a node.",
+		remedy:  "Remove the floating address {}, or give that node another static address.",
 	},
 	SlowTakeover: {
 		subject: "address", runbook: "recovery.md#a-floating-address-is-not-served", causes: []Kind{NoLeader},
 		meaning: "A node has been taking over the floating address for more than 10 s.",
+		remedy:  "Look for a volume without a leader in `hawser status`, and start the missing nodes of its pool.",
 	},
 	AddressUnrouted: {
-		subject: "address", runbook: "operations.md#takeover-hook",
+		subject: "address", runbook: "addresses.md#takeover-hook",
 		meaning: "The takeover hook has not routed the floating address to the node that serves it.",
 		outage:  "the takeover hook has not routed address {}",
 		remedy:  fixHook,
 	},
 	HookFailing: {
-		subject: "address, if one is affected", runbook: "operations.md#takeover-hook", causes: []Kind{AddressUnrouted},
+		subject: "address, if one is affected", runbook: "addresses.md#takeover-hook", causes: []Kind{AddressUnrouted},
 		meaning: "The takeover hook cannot run, has failed, or has not finished yet.",
 		remedy:  fixHook,
 	},
 
 	ClientNetworkLost: {
-		subject: "node", runbook: "recovery.md#a-node-has-lost-the-client-network",
+		subject: "node",
 		meaning: "The node has lost its connection to the network of a floating address.",
 		remedy:  "Check the cable, the interface and the switch port that connect node {} to the clients.",
 	},
 	AddressOffNetwork: {
-		subject: "address", runbook: "recovery.md#a-node-has-lost-the-client-network", causes: []Kind{ClientNetworkLost},
+		subject: "address", causes: []Kind{ClientNetworkLost},
 		meaning: "The floating address is on a node that has lost the clients' network, so its clients wait.",
 		outage:  "address {} is on a node without the clients' network",
+		remedy:  "Restore the clients' network on the node of address {}, or start or undrain a node that has that network.",
 	},
 	NFSPortClosed: {
-		subject: "node", runbook: "recovery.md#clients-cannot-use-an-address",
+		subject: "node",
 		meaning: "New connections to the node's NFS port fail, usually because of a firewall.",
 		outage:  "new clients cannot reach node {}",
 		remedy:  "Open the NFS port to the clients and to the other nodes in the firewall of node {}.",
 	},
 	AddressUnusable: {
-		subject: "address", runbook: "recovery.md#clients-cannot-use-an-address", causes: []Kind{NFSPortClosed},
+		subject: "address", causes: []Kind{NFSPortClosed},
 		meaning: "The other nodes' NFS calls to the floating address fail, so those of clients probably do too.",
 		outage:  "clients cannot use address {}",
-		remedy:  "Look for another machine that uses {}, and check the routes and filters for that address.",
+		remedy:  "Look for another machine that uses {} with `arping -D`, and check the routes and filters for that address.",
 	},
 	AddressesUnchecked: {
-		subject: "node", runbook: "recovery.md#clients-cannot-use-an-address",
+		subject: "node",
 		meaning: "The other nodes cannot check whether clients can use the node, because a firewall blocks their calls.",
 		remedy:  "Open the NFS port to the clients and to the other nodes in each node's firewall, or set `addresses.probe: false`.",
 	},
@@ -669,9 +481,9 @@ var kinds = map[Kind]definition{
 		remedy:  "Fix the routes and firewalls between those clients and {}. If the problem remains a minute later, remount them.",
 	},
 	ClientNameClash: {
-		subject: "client name", runbook: "recovery.md#two-clients-have-one-name",
+		subject: "client name",
 		meaning: "Several machines use the same NFSv4 client name, so they take each other's locks or cannot mount.",
-		remedy:  "Give each of those machines its own host name or `nfs4_unique_id`, and mount again there.",
+		remedy:  "On all but one of those machines, unmount every Hawser mount, change the host name or `nfs4_unique_id`, and mount again.",
 	},
 
 	PoolDown: {
@@ -683,6 +495,7 @@ var kinds = map[Kind]definition{
 	WrongPool: {
 		subject: "node", runbook: "volumes.md#adding-a-pool",
 		meaning: "The node has not moved to the pool that its `node.pool` names, because its old pool still needs it.",
+		remedy:  "Add nodes to the old pool of node {}, move that pool's volumes and addresses away, or undo the change of `node.pool`.",
 	},
 	VolumeOrphaned: {
 		subject: "volume", runbook: "recovery.md#recovering-a-cluster-with-pools",
@@ -693,6 +506,7 @@ var kinds = map[Kind]definition{
 	MoveBlocked: {
 		subject: "volume", runbook: "volumes.md#moving-a-volume-to-another-pool", causes: nodeLoss,
 		meaning: "The volume's move to another pool is waiting, for example for a node or a client.",
+		remedy:  "Remove the cause that the problem names, or end the move of volume {} with `hawser volume move cancel`.",
 	},
 	MovedLocksStranded: {
 		subject: "volume", runbook: "volumes.md#open-files-and-locks",
@@ -809,21 +623,24 @@ var kinds = map[Kind]definition{
 		runbook: "operations.md#capacity", causes: []Kind{StoreFull},
 		meaning: "No disk has room for clients' new data.",
 		outage:  "all disks are full",
+		remedy:  freeSpace,
 	},
 	Security: {
-		runbook: "recovery.md#a-change-of-security-is-unfinished",
 		meaning: "The conversion to TLS, the revocation of a removed node's key, or the encryption of stored credentials is unfinished.",
+		remedy:  "Start all nodes. If the conversion to TLS is unfinished, repeat `hawser cluster secure`. If credentials stay unencrypted, fix the cause in the log of that node or of the leader of group 0.",
 	},
 	Exports: {
-		subject: "token, if one is affected", runbook: "recovery.md#the-exports-are-near-their-limit",
+		subject: "token, if one is affected",
 		meaning: "The exports cannot be loaded, or they or the attachments of Kubernetes claims are near their limit.",
+		remedy:  "Near the limit, replace lists of hosts by networks or netgroups, and detach unused Kubernetes claims. If the exports cannot be loaded, fix the node's other problems first.",
 	},
 	VolumesUnknown: {
 		subject: "pool, if there are several", runbook: "recovery.md#a-pool-is-lost", causes: nodeLoss,
 		meaning: "No node with the metadata of some volumes responds, so this node does not know their state.",
+		remedy:  "Start the nodes that keep the metadata of those volumes, or fix their network.",
 	},
 	Other: {
-		runbook: "recovery.md#finding-the-runbook",
 		meaning: "The problem comes from a node of an older release, which reports only its text.",
+		remedy:  "If this persists, compare `hawser status` on two nodes and read `hawser events`. Run `hawser safe-to-stop` before stopping a node.",
 	},
 }

@@ -27,7 +27,7 @@ type Problem struct {
 	Text string `json:"text"`
 	// Outage is a short description of what cannot be served. Only critical problems have one.
 	Outage string `json:"outage,omitempty"`
-	// Remedy says what to do, with commands in backquotes. It is empty if Text says so.
+	// Remedy says what to do, with commands in backquotes. A node of release 0.7 omits it for some kinds.
 	Remedy string `json:"remedy,omitempty"`
 	// Runbook is the section of the manual that says what to do.
 	Runbook string `json:"runbook,omitempty"`
@@ -39,12 +39,10 @@ func (k Kind) New(subject, format string, args ...any) Problem {
 	p := Problem{
 		Kind: k, Subject: subject, Severity: Warning, Text: fmt.Sprintf(format, args...),
 		Outage: strings.ReplaceAll(d.outage, "{}", subject), Remedy: strings.ReplaceAll(d.remedy, "{}", subject),
+		Runbook: "docs/" + cmp.Or(d.runbook, "health.md#"+string(k)),
 	}
 	if d.outage != "" {
 		p.Severity = Critical
-	}
-	if d.runbook != "" {
-		p.Runbook = "docs/" + d.runbook
 	}
 	return p
 }

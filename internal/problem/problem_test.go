@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestKindsAreDescribed finds the kinds that kinds.go declares. Each must have a row in the table, with a meaning
-// in whole sentences and a runbook. The generator of the list of kinds checks that the runbook exists.
+// TestKindsAreDescribed finds the kinds that names.go declares. Each must have a row in the table, with a meaning
+// and a remedy in whole sentences.
 func TestKindsAreDescribed(t *testing.T) {
-	source, err := os.ReadFile("kinds.go")
+	source, err := os.ReadFile("names.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,8 +24,8 @@ func TestKindsAreDescribed(t *testing.T) {
 		if !strings.HasSuffix(d.meaning, ".") {
 			t.Errorf("%s needs a meaning, which is a sentence", match[1])
 		}
-		if d.runbook == "" {
-			t.Errorf("%s needs a runbook", match[1])
+		if !strings.HasSuffix(d.remedy, ".") {
+			t.Errorf("%s needs a remedy, which is a sentence", match[1])
 		}
 	}
 }

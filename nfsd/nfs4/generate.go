@@ -1,3 +1,3 @@
 package nfs4
 
-//go:generate go run ./internal/reference ../../docs/protocol.md
+//go:generate go run ./internal/reference ../../docs/dev/protocol.md

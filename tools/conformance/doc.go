@@ -8,7 +8,7 @@
 // For a minute after a node restarts, "hawser conformance" can fail two cases, because the handles of removed
 // files stay valid.
 //
-// Of the public suites in docs/testing.md, only xfstests has tests of POSIX ACLs. Its skipped ACL tests need
+// Of the public suites in docs/dev/testing.md, only xfstests has tests of POSIX ACLs. Its skipped ACL tests need
 // extended attributes (077 and 449), O_TMPFILE (389) or a known maximum of entries (026), which an NFSv3 mount
 // lacks.
 package conformance

@@ -94,7 +94,7 @@ func TestImportsPointDown(t *testing.T) {
 				allowed = append([]string{"vfs", "nfsd", "cluster", "datastore", "tools/kclient", "tools/loopback"}, allowed...)
 			}
 			if !covers(allowed, inner) {
-				t.Errorf("%s imports %s: %s may import %v of the project (see docs/contributing.md)", path, inner, dir, allowed)
+				t.Errorf("%s imports %s: %s may import %v of the project (see docs/dev/contributing.md)", path, inner, dir, allowed)
 			}
 		}
 	})
@@ -121,7 +121,7 @@ func TestProgramImportsPointDown(t *testing.T) {
 			}
 			arrows++
 			if programLayer(to) >= programLayer(from) {
-				t.Errorf("%s imports %s, but %s is not below %s (see docs/contributing.md)", path, imp, to, from)
+				t.Errorf("%s imports %s, but %s is not below %s (see docs/dev/contributing.md)", path, imp, to, from)
 			}
 		}
 	})

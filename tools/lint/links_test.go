@@ -38,9 +38,11 @@ func hasAnchor(page, anchor string) bool {
 // to a file that the packages contain, and to a heading in it.
 func TestLinks(t *testing.T) {
 	pages, _ := filepath.Glob("../../docs/*.md")
-	if len(pages) == 0 {
+	devPages, _ := filepath.Glob("../../docs/dev/*.md")
+	if len(pages) == 0 || len(devPages) == 0 {
 		t.Fatal("found no pages")
 	}
+	pages = append(pages, devPages...)
 	for _, page := range append(pages, "../../README.md", "../../cmd/hawser/internal/server/node/README.md") {
 		page = strings.TrimPrefix(page, "../../")
 		for _, m := range link.FindAllStringSubmatch(readPage(t, page), -1) {
@@ -65,7 +67,7 @@ func TestLinks(t *testing.T) {
 // The only exception is the description of an open cluster's export.
 func TestExamplesSquashRoot(t *testing.T) {
 	wide := regexp.MustCompile(`\S*(/\d+|[*@]\S*)\([^)]*no_root_squash[^)]*\)`)
-	for _, pattern := range []string{"README.md", "docs/*.md", "conf/*.yaml", "conf/*/*.yaml", "conf/*/*/*.yaml"} {
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/dev/*.md", "conf/*.yaml", "conf/*/*.yaml", "conf/*/*/*.yaml"} {
 		files, _ := filepath.Glob("../../" + pattern) // the patterns are valid
 		if len(files) == 0 {
 			t.Errorf("no file matches %s", pattern)

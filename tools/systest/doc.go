@@ -13,7 +13,7 @@
 //
 // # The tests behind the figures
 //
-// These tests, of this package and others, produce the figures in docs/performance.md:
+// These tests, of this package and others, measure Hawser. docs/dev/measuring.md has the methods of the published figures.
 //
 //   - Compared with CephFS: TestAgainstPeers, TestAgainstCephFSChanges, TestAgainstCephFSCold,
 //     TestAgainstCephFSCrowd

@@ -77,7 +77,7 @@ func TestRecipeForReadAhead(t *testing.T) {
 	run("mount -t nfs4 -o ro $server:/main /mnt/nfs\n" + random + `is "$(ahead /mnt/nfs) $(ahead /mnt/random)" "4096 128"`)
 }
 
-// checkRoundTrips logs the table of docs/performance.md, and checks the advice that rests on it.
+// checkRoundTrips logs the counts for docs/performance.md, and checks the advice that rests on it.
 func checkRoundTrips(t *testing.T, k *client, server string) {
 	trips := map[int]int{}
 	for _, kb := range []int{128, 4096, 16384} {

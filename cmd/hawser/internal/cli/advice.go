@@ -18,6 +18,13 @@ func newAdvice(details problem.List) advice {
 	for _, p := range details {
 		a.byText[p.Text] = p
 	}
+	// A warning that follows from another problem ends with that problem's remedy.
+	_, effects := details.Split()
+	for _, p := range effects {
+		if p.Severity == problem.Warning {
+			delete(a.byText, p.Text)
+		}
+	}
 	return a
 }
 

@@ -11,7 +11,8 @@ import (
 )
 
 // TestRemediesAreShown prints a status with warnings, and then with outages too. Both commands must
-// keep their first line, and show each remedy once, on one line below its problem.
+// keep their first line, and show each remedy once, on one line below its problem. A warning
+// that follows from another problem has none.
 func TestRemediesAreShown(t *testing.T) {
 	remedyOf := func(p problem.Problem) string { return "  -> " + oneLine(p.Remedy) + " (" + p.Runbook + ")\n" }
 	paused, lost := problem.DeletionsPaused.New("", "paused"), problem.JunctionLost.New("/a\nproblem: forged", "lost")
@@ -28,8 +29,9 @@ func TestRemediesAreShown(t *testing.T) {
 	}
 	check("OK: all is well\n", "all is well\n")
 
-	st.Cluster.Report(paused, problem.DataDegraded.New("main", "degraded"), lost)
-	warnings := "paused\n" + remedyOf(paused) + "problem: degraded\nproblem: lost\n" + remedyOf(lost)
+	down := problem.NodeDown.New("n2", "down")
+	st.Cluster.Report(paused, down, problem.DataDegraded.New("main", "degraded"), lost)
+	warnings := "paused\n" + remedyOf(paused) + "problem: down\n" + remedyOf(down) + "problem: degraded\nproblem: lost\n" + remedyOf(lost)
 	check("WARNING: "+warnings, "problem: "+warnings)
 
 	st.Cluster.Report(leaderless, problem.NoLeader.New("2", "second"))

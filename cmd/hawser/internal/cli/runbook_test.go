@@ -27,6 +27,7 @@ var drills = map[string]func(*drill){
 	"A node is down":                      drillNodeDown,
 	"A link is broken":                    drillBrokenLink,
 	"A disk failed or is missing":         drillDisks,
+	"Replacing a dead disk":               drillDeadDisk,
 	"Data lacks copies":                   drillLackingCopies,
 	"Data is lost":                        drillLostData,
 	"Replacing a dead node":               drillReplaceNode,
@@ -51,7 +52,6 @@ var drills = map[string]func(*drill){
 
 // testedElsewhere lists the documented commands that a drill on loopback cannot run.
 var testedElsewhere = map[string]string{
-	"hawser dev":          "TestDev",
 	"hawser address move": "tools/systest, because a floating address needs a network interface",
 	"hawser remote add":   "the tests of object storage; the drill uses a directory instead",
 }
@@ -232,7 +232,7 @@ func drillDisks(d *drill) {
 	d.awaitStatus(n, "disk 3 is missing")
 	// The node reports its own disk before it knows the others' health, which the replacement needs too.
 	d.await(n, "can be stopped safely", "safe-to-stop", "n3")
-	if out := d.do(n, "hawser disk replace DISK PATH", "DISK=3", "PATH="+path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
+	if out := d.exec(n, "disk", "replace", "3", path, "--allow-unmounted"); strings.Contains(strings.ToLower(out), "erase") {
 		d.Errorf("the live store is to be erased: %s", out)
 	}
 	d.awaitWell(n)
@@ -263,6 +263,39 @@ func drillDisks(d *drill) {
 	d.await(n, "take "+path+" out of node.disks", d.documented("hawser disk remove DISK", "DISK=4")...)
 	restart(func() { d.must(os.RemoveAll(path)) })
 	d.awaitWell(d.nodes...)
+	d.exec(n, "check", "--data")
+	d.wantFile(n, "main")
+}
+
+// drillDeadDisk replaces a dead disk by one at another path, and then that one in its slot.
+func drillDeadDisk(d *drill) {
+	d.form(3)
+	n := d.nodes[2]
+	kill := func(number string) {
+		d.stop(n)
+		d.must(os.RemoveAll(n.conf.Node.Disks[0]))
+		d.start(n)
+		d.awaitStatus(n, "disk "+number+" is missing")
+		// The node reports its own disk before it knows the others' health, which a removal needs too.
+		d.await(n, "can be stopped safely", "safe-to-stop", "n3")
+	}
+
+	kill("3")
+	oldPath := n.conf.Node.Disks[0]
+	newPath := oldPath + "2"
+	d.wantOutput(d.do(n, "hawser disk list"), oldPath)
+	n.conf.Node.Disks = []string{oldPath, newPath}
+	d.configure(n)
+	d.do(n, "hawser disk replace DISK PATH", "DISK=3", "PATH="+newPath, "--allow-unmounted")
+	n.conf.Node.Disks = []string{newPath}
+	d.configure(n)
+	d.exec(n, "config", "check", "--reload")
+	d.repaired(d.nodes...)
+
+	kill("4")
+	d.do(n, "hawser disk remove DISK", "DISK=4")
+	d.do(n, "hawser disk add PATH", "PATH="+newPath, "--allow-unmounted")
+	d.repaired(d.nodes...)
 	d.exec(n, "check", "--data")
 	d.wantFile(n, "main")
 }

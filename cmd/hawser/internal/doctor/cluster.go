@@ -52,7 +52,7 @@ func Facts(c conf.Config, version string) monitor.HostFacts {
 }
 
 func reviewStatus(s api.Status) (f findings) {
-	const remedy = "see `hawser status`, and the runbooks in recovery.md"
+	const remedy = "see `hawser status`, and the runbooks in docs/recovery.md"
 	assessed := health.Assess(s)
 	for _, p := range assessed.Critical {
 		f.add(Error, "cluster", "%s", p)
@@ -70,7 +70,7 @@ func reviewStatus(s api.Status) (f findings) {
 		f = append(f, reviewSpreads(s)...)
 	}
 	for _, risk := range s.RackRisks {
-		f.add(Warning, "racks", "%s", risk).fix("see the section on racks in hardware.md")
+		f.add(Warning, "racks", "%s", risk).fix("see docs/hardware.md#racks")
 	}
 	for _, notice := range s.Notices {
 		f.add(Note, "cluster", "%s", notice)

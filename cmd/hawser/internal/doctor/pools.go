@@ -34,7 +34,7 @@ func reviewPools(ctx context.Context, s api.Status, named bool, resolve resolver
 	}
 	for _, p := range s.Pools {
 		for _, advice := range p.Advice {
-			f.add(Warning, "pools", "%s", advice).fix("see the section on designing pools in volumes.md")
+			f.add(Warning, "pools", "%s", advice).fix("see docs/volumes.md#designing-pools")
 		}
 		switch {
 		case len(p.Volumes) == 0:

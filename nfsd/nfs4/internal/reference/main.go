@@ -1,4 +1,4 @@
-// Command reference regenerates the last part of docs/protocol.md, the supported operations
+// Command reference regenerates the last part of docs/dev/protocol.md, the supported operations
 // and attributes, from the server's dispatch tables.
 package main
 

@@ -10,10 +10,10 @@ import (
 )
 
 func TestCurrent(t *testing.T) {
-	const file = "../../../../docs/protocol.md"
+	const file = "../../../../docs/dev/protocol.md"
 	text, err := os.ReadFile(file)
 	if err != nil || !strings.HasSuffix(string(text), reference()) {
-		t.Errorf("docs/protocol.md is not current (%v): run go generate ./nfsd/nfs4", err)
+		t.Errorf("docs/dev/protocol.md is not current (%v): run go generate ./nfsd/nfs4", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func TestPageIsCurrent(t *testing.T) {
 func TestRunbookMustBeAHeading(t *testing.T) {
 	manual := fstest.MapFS{"a.md": {Data: []byte("# A\n\n## The node's RDMA port\n")}}
 	text, err := page(manual, []problem.Description{{Runbook: "a.md#the-nodes-rdma-port"}})
-	if err != nil || !strings.HasSuffix(text, "| [The node's RDMA port](a.md#the-nodes-rdma-port) |\n") {
+	if err != nil || !strings.HasSuffix(text, "See [The node's RDMA port](a.md#the-nodes-rdma-port).\n") {
 		t.Errorf("got %q, %v", text, err)
 	}
 	for _, link := range []string{"a.md#the-nodes", "b.md#the-nodes-rdma-port"} {

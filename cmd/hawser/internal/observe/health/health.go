@@ -69,7 +69,8 @@ func (r Report) Remedies() (list []Remedy) {
 		}
 	}
 	if len(list) == 0 && r.Status != problem.OK {
-		list = append(list, Remedy{"If this persists, compare `hawser status` on two nodes and read `hawser events`. Run `hawser safe-to-stop` before stopping a node.", "docs/recovery.md"})
+		other := problem.Other.New("", "")
+		list = append(list, Remedy{other.Remedy, other.Runbook})
 	}
 	return list
 }

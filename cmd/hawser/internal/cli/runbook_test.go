@@ -84,6 +84,11 @@ func TestRunbooks(t *testing.T) {
 			t.Fatalf("the section %q has commands but no drill", title)
 		}
 	}
+	for title := range drills {
+		if sections[title] == nil {
+			t.Fatalf("the drill of %q would not run, because no such section has commands", title)
+		}
+	}
 	testtier.FullOnly(t)
 	for title, commands := range sections {
 		t.Run(title, func(t *testing.T) {

@@ -136,7 +136,7 @@ func everyProblem(t *testing.T) ruleCase {
 		} else if p.Kind == problem.StoreFilling || p.Kind == problem.NodeDataFilling {
 			name = "HawserDiskFillsUp"
 		}
-		c.firing = append(c.firing, fmt.Sprintf(`alertname=%q,job="hawser",kind=%q,severity=%q,subject="x",runbook="docs/%s"`, name, p.Kind, p.Severity, d.Runbook))
+		c.firing = append(c.firing, fmt.Sprintf(`alertname=%q,job="hawser",kind=%q,severity=%q,subject="x",runbook=%q`, name, p.Kind, p.Severity, p.Runbook))
 	}
 	for labels, value := range scrapeProblems(t, Problem, list) {
 		for _, instance := range []string{"a", "b"} {

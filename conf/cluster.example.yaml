@@ -1,4 +1,4 @@
-# A cluster file for `hawser apply -f cluster.yaml`; see docs/apply.md. Every section is optional.
+# A cluster file for `hawser apply -f cluster.yaml`; see docs/automation.md#cluster-files. Every section is optional.
 
 volumes:
   - name: main

@@ -98,9 +98,9 @@ type NFS struct {
 	MaxClients     int           `conf:"max_clients" desc:"maximum clients with state" min:"1" max:"1000000"`
 	MaxSlots       int           `conf:"max_slots" desc:"maximum slots (in-flight requests) per session" min:"8" max:"1024"`
 	GroupLookup    bool          `conf:"group_lookup" desc:"look up groups in this node's user database, avoiding the 16-group limit of AUTH_SYS"`
-	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/locks.md); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
+	Delegations    string        `conf:"delegations" desc:"delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/guarantees.md#delegations); write includes read, and every node must run a version that supports it" oneof:"off,read,write"`
 	DelegationVols []string      `conf:"delegation_volumes" desc:"volumes to which nfs.delegations applies; empty: all"`
-	DelegatedTimes bool          `conf:"delegated_times" desc:"with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)"`
+	DelegatedTimes bool          `conf:"delegated_times" desc:"with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/guarantees.md#delegations)"`
 
 	KeepLookups time.Duration `conf:"keep_lookups" desc:"how long the last answer about a host, netgroup or user is used while DNS or the user database fails" min:"5m" max:"168h"`
 

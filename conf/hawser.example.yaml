@@ -146,11 +146,11 @@ nfs:
   max_slots: 128
   # look up groups in this node's user database, avoiding the 16-group limit of AUTH_SYS
   group_lookup: false
-  # delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/locks.md); write includes read, and every node must run a version that supports it (off, read, write)
+  # delegations granted to NFSv4.1 and 4.2 clients in relaxed directories (docs/guarantees.md#delegations); write includes read, and every node must run a version that supports it (off, read, write)
   delegations: "off"
   # volumes to which nfs.delegations applies; empty: all
   delegation_volumes: []
-  # with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/locks.md)
+  # with write delegations, let the creator of a file keep its times, which saves calls but trusts the client's clock (docs/guarantees.md#delegations)
   delegated_times: false
   # how long the last answer about a host, netgroup or user is used while DNS or the user database fails (5m to 168h)
   keep_lookups: 1d

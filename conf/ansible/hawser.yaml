@@ -1,4 +1,4 @@
-# Installs, forms, grows and upgrades a secure cluster; see docs/ansible.md.
+# Installs, forms, grows and upgrades a secure cluster; see docs/automation.md#installing-with-ansible.
 #
 #     ansible-playbook -i inventory.yaml hawser.yaml
 #

@@ -1,4 +1,4 @@
-# An inventory for hawser.yaml; see docs/ansible.md. A host's name becomes its node's name.
+# An inventory for hawser.yaml; see docs/automation.md#installing-with-ansible. A host's name becomes its node's name.
 hawser:
   vars:
     hawser_package: "{{ inventory_dir }}/hawser_0.8.0_amd64.deb"

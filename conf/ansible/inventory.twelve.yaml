@@ -1,4 +1,4 @@
-# An inventory for hawser.yaml with the twelve nodes of docs/production.md.
+# An inventory for hawser.yaml with the twelve nodes of docs/hardware.md#twelve-nodes-in-three-racks.
 hawser:
   vars:
     hawser_package: "{{ inventory_dir }}/hawser_0.8.0_amd64.deb"

@@ -379,14 +379,14 @@ var kinds = map[Kind]definition{
 		remedy:  "Remove the tree with `hawser rm`, or ask its owner to flatten it or thin it out.",
 	},
 	RuleWaiting: {
-		subject: "volume", runbook: "locks.md#after-a-crash",
+		subject: "volume", runbook: "guarantees.md#after-a-crash",
 		meaning: "A lifecycle rule waits for a client to close a file that has been unchanged for an hour.",
 		remedy: "Close the file on that client. " +
 			"If no program has the file open, a crash has lost its close: run `hawser locks close PATH` on the file or its directory.",
 	},
 
 	BackupPlain: {
-		subject: "volume", runbook: "encryption.md#what-is-encrypted",
+		subject: "volume", runbook: "backup.md#encryption",
 		meaning: "The volume was restored from encrypted backups, but its own backups are not encrypted.",
 		remedy:  "Back up to a new destination and cancel this schedule, or confirm it with `hawser backup create VOLUME DEST --key none`.",
 	},
@@ -524,7 +524,7 @@ var kinds = map[Kind]definition{
 		remedy:  "On node {}, save the files of that volume with `hawser data export --volume NUMBER`, and then move its directory out of kept/.",
 	},
 	GracePeriod: {
-		subject: "pool", runbook: "locks.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
+		subject: "pool", runbook: "guarantees.md#after-a-recovery", causes: []Kind{VolumeOrphaned, NoLeader, PoolDown},
 		meaning: "New locks in the pool wait while its clients reclaim their locks after a recovery.",
 		remedy:  "Wait. The grace period ends once all volumes of pool {} have been available for 90 s, or 30 s over a longer `nfs.lease`.",
 	},
@@ -546,12 +546,12 @@ var kinds = map[Kind]definition{
 	},
 
 	RDMAUnavailable: {
-		subject: "node", runbook: "rdma.md#when-a-node-cannot-serve-rdma",
+		subject: "node", runbook: "nfs.md#when-a-node-cannot-serve-rdma",
 		meaning: "The node has `listen.rdma`, but cannot serve NFS over RDMA.",
 		remedy:  "Fix the cause on {}; it then serves RDMA again by itself.",
 	},
 	AddressWithoutRDMA: {
-		subject: "address", runbook: "rdma.md#when-a-node-cannot-serve-rdma", causes: []Kind{RDMAUnavailable},
+		subject: "address", runbook: "nfs.md#when-a-node-cannot-serve-rdma", causes: []Kind{RDMAUnavailable},
 		meaning: "The floating address is on a node or interface without RDMA, so any RDMA clients of it wait.",
 		remedy:  "Set up RDMA on the node and the network interface of {}. If only its node lacks RDMA and another of its pool serves it, run `hawser address rebalance`.",
 	},
@@ -592,12 +592,12 @@ var kinds = map[Kind]definition{
 	},
 
 	SecretsUnreadable: {
-		subject: "node", runbook: "encryption.md#lost-secrets", causes: nodeLoss,
+		subject: "node", runbook: "backup.md#lost-secrets", causes: nodeLoss,
 		meaning: "The node cannot decrypt the cluster's credentials and keys, so it cannot use remotes or encrypted backups.",
 		remedy:  "Start the other nodes, or restore node.key on node {}.",
 	},
 	SecretLost: {
-		subject: "remote or key", runbook: "encryption.md#lost-secrets",
+		subject: "remote or key", runbook: "backup.md#lost-secrets",
 		meaning: "No node can decrypt the remote's credentials, or the encryption key.",
 		remedy:  "Give it to the cluster again, with `hawser remote set` or `hawser key add`.",
 	},

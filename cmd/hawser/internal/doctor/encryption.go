@@ -22,7 +22,7 @@ func reviewEncryption(dirs []directory) (f findings) {
 	}
 	if len(plain) > 0 {
 		f.add(Note, "encryption", "no LUKS encryption was found under %s: whoever gets such a disk can read it", strings.Join(plain, ", ")).
-			fix("unless the hardware or the provider encrypts them, put them on LUKS: see docs/encryption.md#local-disks")
+			fix("unless the hardware or the provider encrypts them, put them on LUKS: see docs/security.md#local-disks")
 	} else if slices.ContainsFunc(dirs, func(d directory) bool { return d.encrypted }) {
 		f.add(OK, "encryption", "the node's directories are on dm-crypt")
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
 )
 
-// The values that docs/nfs.md and docs/hpc.md advise.
+// The values that docs/nfs.md advises.
 const (
 	advisedReadAheadKB = 4096
 	advisedIOSize      = 1 << 20
@@ -110,11 +110,11 @@ func checkReadAhead(file string) (f findings) {
 		f.add(Note, "read-ahead", "not checked: %v", err)
 	case kb < advisedReadAheadKB:
 		f.add(Note, "read-ahead", "%d KiB suits random access to mapped files, but slows streams and the loading of models", kb).
-			fix("for later mounts, run `nfsconf --set nfsrahead default %[1]d`, or use the udev rule in docs/hpc.md if that has no effect; "+
+			fix("for later mounts, run `nfsconf --set nfsrahead default %[1]d`, or use the udev rule in docs/nfs.md#read-ahead if that has no effect; "+
 				"for this mount: echo %[1]d > %[2]s", advisedReadAheadKB, file)
 	case kb > advisedReadAheadKB:
 		f.add(Note, "read-ahead", "%d KiB suits streams over pNFS, but one random page of a mapped file also fetches that much", kb).
-			fix("for random access, use MADV_RANDOM or a second mount: see docs/training.md")
+			fix("for random access, use MADV_RANDOM or a second mount: see docs/nfs.md#random-access")
 	}
 	return f.orOK("read-ahead", "%d KiB", kb)
 }

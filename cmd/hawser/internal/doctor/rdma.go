@@ -13,7 +13,7 @@ func checkRDMA(c conf.Config, provider verbs.Provider) (f findings) {
 		return nil
 	}
 	if err := provider.Check(int(c.NFS.RDMAMemory) + oncrpc.RDMAConnMemory); err != nil {
-		f.add(Warning, "rdma", "a server started from this shell would serve only TCP: %v", err).fix("see docs/rdma.md, or remove listen.rdma")
+		f.add(Warning, "rdma", "a server started from this shell would serve only TCP: %v", err).fix("see docs/nfs.md#rdma, or remove listen.rdma")
 	}
 	return f.orOK("rdma", "a device is active, and enough memory can be locked")
 }

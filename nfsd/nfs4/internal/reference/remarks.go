@@ -55,7 +55,7 @@ var attrRemarks = map[int]string{
 	proto.AttrSpaceAvail:      "user bytes, before replication",
 	proto.AttrSpaceUsed:       "user bytes, before replication",
 	proto.AttrTimeAccess:      "like relatime, a few seconds late; an open counts as a read; not updated if the file changes in those seconds, so a restored time stays",
-	proto.AttrTimeDelegAccess: "only with [`nfs.delegated_times`](../locks.md#delegated-times)",
-	proto.AttrTimeDelegModify: "only with [`nfs.delegated_times`](../locks.md#delegated-times)",
+	proto.AttrTimeDelegAccess: "only with [`nfs.delegated_times`](../guarantees.md#delegations)",
+	proto.AttrTimeDelegModify: "only with [`nfs.delegated_times`](../guarantees.md#delegations)",
 	proto.AttrTimeCreate:      "shown by Linux 6.17 and later; setting it succeeds but changes nothing",
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
-// productionRoles returns the roles of the nodes in each rack of the design in docs/production.md, from its inventory.
+// productionRoles returns the roles of the nodes in each rack of the design in docs/hardware.md#twelve-nodes-in-three-racks, from its inventory.
 func productionRoles() (racks [][][]string, _ error) {
 	text, err := os.ReadFile("../../../../../conf/ansible/inventory.twelve.yaml")
 	if err != nil {

@@ -28,7 +28,12 @@ func applyCommand() *cobra.Command {
 			"  quotas:      [{path: /main/runs, size: 10TiB}]\n" +
 			"  snapshots:   [{volume: main, daily: 7}]\n" +
 			"  exports:     [{path: /main, clients: [\"10.0.0.0/24(rw)\"]}]\n" +
-			"  addresses:   [{address: 10.0.0.50/24}]",
+			"  addresses:   [{address: 10.0.0.50/24}]\n\n" +
+			"It converts no existing file to another class. These changes need --allow-reduced-protection:\n\n" +
+			"  - another owner or wider access for a directory that is not empty\n" +
+			"  - less redundancy or durability for the new files of such a directory\n" +
+			"  - a schedule that keeps fewer snapshots or backups\n" +
+			"  - a rule that can delete or move existing entries, or that stops copying",
 		Example: "  hawser apply -f cluster.yaml --dry-run\n  hawser apply -f cluster.yaml",
 	}
 	var options apply.Options

@@ -29,7 +29,9 @@ func dataExport() *cobra.Command {
 			"the disks must hold one copy of each blob.\n\n" +
 			"Modes, times, extended attributes and links are preserved, and so are owners and ACLs if you are root.\n" +
 			"Incomplete files get the suffix .hawser-incomplete. If the export is interrupted, run it again to\n" +
-			"resume. The exit status is 0 if nothing is missing.",
+			"resume. The exit status is 0 if nothing is missing.\n\n" +
+			"An entry or attribute that the destination refuses is named and skipped. Export what lies too deep with\n" +
+			"--path, and give each --snapshot a destination of its own.",
 	}
 	cmd.Flags().StringVar(&req.To, "to", "", "destination directory")
 	cmd.Flags().StringVar(&req.Volume, "volume", "", "volume name or ID (default: all, each in its own subdirectory)")

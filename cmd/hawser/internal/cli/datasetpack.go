@@ -28,7 +28,8 @@ func datasetPack() *cobra.Command {
 			"The format webdataset writes tar shards of nearly equal size. Files whose paths match up to the first\n" +
 			"dot of the file name, such as cat/1.jpg and cat/1.cls, are one sample and stay together. Hidden files\n" +
 			"and files without an extension are skipped, which fails the command unless you allow it.\n\n" +
-			"The format erofs writes file system images, which `hawser dataset mount` shows as the original tree.",
+			"The format erofs writes file system images, which `hawser dataset mount` shows as the original tree.\n\n" +
+			"A file with an ACL loses, in an image, the permission bits that would allow more than that ACL.",
 	}
 	f := cmd.Flags()
 	format := f.String("format", "webdataset", "webdataset or erofs")

@@ -19,7 +19,8 @@ func dfCommand() *cobra.Command {
 		Use: "df", Short: "Show the cluster's total, used and usable space", Args: cobra.NoArgs,
 		Long: "Show the sums of `hawser disk list`, which count every copy, and then the space for files of each class\n" +
 			"that a volume has, which counts one copy. USABLE is what clients can still write. All classes share\n" +
-			"the disks, so their rows do not add up.",
+			"the disks, so their rows do not add up. USED includes deleted volumes until they are purged, and data\n" +
+			"that is only in a bucket.",
 		Example: "  hawser df\n  hawser df -o json",
 	}
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (clusterSpace, error) {

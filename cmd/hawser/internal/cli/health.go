@@ -32,7 +32,7 @@ func healthCommand() *cobra.Command {
 			"               clients' network, or the takeover hook has failed to route it\n\n" +
 			"A line that begins with \"->\" says what to do about the problem above it.\n" +
 			"Lines that begin with \"risk:\" name unsafe choices and checks that are off, and do not change the exit status.\n" +
-			"Nor does the warning that the cluster is open.",
+			"Nor does the warning that the cluster is open. With -o json, problem_details lists the problems.",
 		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}
 	cmd.Flags().Duration("timeout", 8*time.Second, "how long to wait for the server")

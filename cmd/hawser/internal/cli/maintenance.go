@@ -24,7 +24,9 @@ func nodeMaintenance() *cobra.Command {
 		Use: "maintenance [NODE]", Short: "Take a node or a rack out of service for a stated time",
 		Long: "The node hands over its floating addresses and leaderships, and can then be stopped. Until the\n" +
 			"maintenance expires or is cancelled, its data is repaired only where no redundancy is left. Repeat\n" +
-			"the command to change the time.",
+			"the command to change the time.\n\n" +
+			"If the node is still down at the end, its repair begins at once. If the command fails for a rack,\n" +
+			"some of its nodes may already be in maintenance, so repeat it or cancel it.",
 	}
 	var req api.NodeMaintenanceRequest
 	cmd.Flags().DurationVar(&req.For, "for", 0, "how long the maintenance lasts, from now")
@@ -140,7 +142,9 @@ func clusterStop() *cobra.Command {
 		Use: "stop", Short: "Stop all nodes for a power-down", Args: cobra.NoArgs,
 		Long: "All nodes stop serving and finish their requests, and then their servers exit. To power up, start them in\n" +
 			"any order. The cluster waits for late nodes: it keeps their clients' locks, and repairs their data\n" +
-			"only where no redundancy is left.",
+			"only where no redundancy is left.\n\n" +
+			"The command needs a quorum. The servers exit with status 100, after which systemd does not restart\n" +
+			"them, but another supervisor may.",
 	}
 	var req api.PowerDownRequest
 	cmd.Flags().DurationVar(&req.Wait, "for", 30*time.Minute, "how long to wait for late nodes, from when the cluster has a quorum again")

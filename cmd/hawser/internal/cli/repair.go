@@ -16,7 +16,17 @@ import (
 
 func repairCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "repair", Short: "Inspect re-replication and data moves"}
-	status := &cobra.Command{Use: "status", Short: "Show running, queued and blocked repairs and moves", Args: cobra.NoArgs}
+	status := &cobra.Command{
+		Use: "status", Short: "Show running, queued and blocked repairs and moves", Args: cobra.NoArgs,
+		Long: "Show running, queued and blocked repairs and moves. Data moves only to a disk where it fits. With the\n" +
+			"default watermarks, a move fills disks up to the first limit, and one disk of each node up to the second:\n\n" +
+			"  96%  96%  data that one more failure would lose, or that of a removed disk\n" +
+			"  96%  90%  the data of a disk that has failed on a running node\n" +
+			"  92%  92%  a drain, or a change of the disk class\n" +
+			"  92%  90%  any other repair, as for a node that is down\n" +
+			"  90%  90%  balancing\n" +
+			"  82%  82%  a second copy on one node, or a repair or drain that cannot finish within its limit",
+	}
 	cmd.AddCommand(report(status, shortTimeout, func(ctx context.Context, c *call) ([]api.VolumeRepair, error) { return c.RepairStatus(ctx) }, writeRepair))
 	return withSocket(cmd)
 }
@@ -79,7 +89,9 @@ func rebalanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rebalance", Short: "Resume the balancing of the disks, and show its next moves", Args: cobra.NoArgs,
 		Long: "The cluster moves data from its fullest disks to the emptiest by itself, whenever two disks of a class differ\n" +
-			"by over five percentage points. This command is needed only after `hawser rebalance cancel`.",
+			"by over five percentage points. This command is needed only after `hawser rebalance cancel`.\n\n" +
+			"Balancing rests while a disk is down and its repair has not begun, and after a disk has returned repeatedly.\n" +
+			"It moves nothing to a slow disk, or between directories of one file system.",
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only show what would be moved")
 	cancel := &cobra.Command{Use: "cancel", Short: "Pause balancing after the moves in progress", Args: cobra.NoArgs}

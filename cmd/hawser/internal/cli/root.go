@@ -9,7 +9,10 @@ func Root(version string) *cobra.Command {
 		Use:   "hawser",
 		Short: "A clustered NFS server that stock Linux clients mount",
 		Long: "Hawser is a clustered NFS server. Every node serves every file to the standard Linux NFS client. Run\n" +
-			"`hawser dev` to try it on this machine.",
+			"`hawser dev` to try it on this machine.\n\n" +
+			"On a terminal, the commands that take --yes ask before a loss. In a script, only the following need\n" +
+			"that flag: backup prune, snapshot rollback, volume delete, cluster recover and pool recover. The others\n" +
+			"proceed, but the deletions that a new rule or retention causes wait for an hour without it.",
 		Example:       "  hawser dev\n  hawser status\n  hawser volume create scratch",
 		Version:       version,
 		SilenceUsage:  true,

@@ -27,9 +27,14 @@ func supportBundleCommand() *cobra.Command {
 		Use: "support-bundle [FILE]", Short: "Write an archive for a fault report", Args: cobra.MaximumNArgs(1),
 		Long: "Write the versions, settings, health, events, recent logs, metrics and profiles of all nodes to a new\n" +
 			"compressed tar file, by default hawser-support-TIME.tar.gz. It holds no key, token, credential or file\n" +
-			"content, but it does hold paths, names and addresses.\n\n" +
+			"content, but it does hold paths, names and addresses: those of files, volumes, buckets, nodes, clients,\n" +
+			"users, principals, tokens and keys. It also has the exports, remotes and lifecycle rules.\n\n" +
+			"It omits the environment, the audit and access logs, the arguments of administrative requests and the\n" +
+			"hooks' output. A password that is part of a name is not recognized. Everything except the .pprof files\n" +
+			"is text, and summary.json says what is missing. A log from `kubectl logs --previous` is not filtered.\n\n" +
 			"The command needs no quorum, and names the nodes that do not answer. If this node's server does not\n" +
-			"answer either, it takes the settings, the saved events and the journal from this machine.",
+			"answer either, it takes the settings, the saved events and the journal from this machine.\n\n" +
+			"With --server, it needs a token with the role admin, and a quorum.",
 		Example:     "  hawser support-bundle\n  hawser support-bundle /tmp/fault.tar.gz --node n1,n2",
 		Annotations: map[string]string{toleratesInvalidConfig: ""},
 	}

@@ -145,7 +145,6 @@ func (s *System) Remove(r *Request, dir File, name string) (ChangeInfo, error) {
 		return ChangeInfo{}, err
 	}
 	cmd := volume.Remove{Cred: r.cred, Dir: dir.Ino, Name: name, OnlyDirectory: r.atomic.directory, NoDirectory: r.atomic.nonDirectory}
-	cmd.Traced = s.cfg.Level() >= volume.FeatureTraces.Level
 	body, err := c.once(cmd)
 	if err != nil {
 		return ChangeInfo{}, c.m.removalError(r, dir, name, err)
@@ -180,7 +179,6 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 		return from, to, cluster.EEXIST
 	}
 	cmd := volume.Rename{Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName, Dated: true}
-	cmd.Traced = s.cfg.Level() >= volume.FeatureTraces.Level
 	if ino := volume.AsideIno(toName); ino != 0 && s.cfg.Level() >= volume.FeatureAsides.Level {
 		hasOpens := r.unopened.file != fromDir // an NFSv3 client may use the file after another client's open has ended
 		cmd.Aside, cmd.Machine, cmd.Opened = true, r.machine.String(), hasOpens && c.m.opens.has(ino)

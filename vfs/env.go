@@ -36,7 +36,7 @@ func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.
 // The live file's own times would also move with each write.
 func (e *env) showPast(a Attr) Attr {
 	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
-	_, live := e.View.Whereabouts(a.Ino)
+	live := e.View.Whereabouts(a.Ino).Successor
 	if live.Ino == 0 {
 		live, _ = e.View.Inode(a.Ino)
 	}

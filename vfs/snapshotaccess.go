@@ -43,9 +43,12 @@ func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
 	case a.Type == cluster.TypeDirectory:
 		err = cmp.Or(ns.checkPastPath(r, &t, a), ns.checkPresentPath(r, &t, a))
 	case a.UID != r.cred.UID: // whoever takes a file's name cannot lock the owner out of the old versions
-		dir, successor := ns.View.Whereabouts(a.Ino)
-		if err = ns.checkLivePath(r, dir); err == nil && successor.Ino != 0 {
-			return new(successor), nil
+		w := ns.View.Whereabouts(a.Ino)
+		if w.Lost {
+			return nil, cluster.EACCES
+		}
+		if err = ns.checkLivePath(r, w.Dir); err == nil && w.Successor.Ino != 0 {
+			return new(w.Successor), nil
 		}
 	}
 	if present, exists := ns.replica.peek(f.At(0)); exists && err == nil {

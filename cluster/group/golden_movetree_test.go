@@ -29,8 +29,9 @@ func movedTreeCommands() [][]byte {
 	leaving := l.create(limited, "leaving", cluster.TypeDirectory)
 	file := l.create(leaving, "b", cluster.TypeRegular)
 	l.add(volume.MoveTree{Ino: leaving, From: "/limited/leaving", To: "/left"})
+	l.add(volume.BeginTraces{})
 	l.add(volume.CreateSnapshot{Name: "traced"})
-	l.add(volume.RemoveTree{Dir: leaving, Name: "b", Ino: file, Path: "/left/b", Due: math.MaxInt64, Traced: true})
-	l.add(volume.UndoRemoval{Ino: file, Dir: leaving, Name: "back", Traced: true})
+	l.add(volume.RemoveTree{Dir: leaving, Name: "b", Ino: file, Path: "/left/b", Due: math.MaxInt64})
+	l.add(volume.UndoRemoval{Ino: file, Dir: leaving, Name: "back"})
 	return l.commands
 }

@@ -245,7 +245,7 @@ func (w *World) build() {
 	ready := false
 	w.spawn(w.nodes[0].proc, func(t *task) {
 		fe := w.nodes[0].fe
-		format := volume.Format{HashKey: [16]byte{1}, Mode: 0o777, Class: cluster.Class{Copies: 3}}
+		format := volume.Format{HashKey: [16]byte{1}, Mode: 0o777, Class: cluster.Class{Copies: 3}, Traces: true}
 		w.body = format
 		if _, _, err := (proposer{w.nodes[0]}).Propose(context.Background(), fsm.AppendCommand(nil, fsm.Envelope{Time: w.time()}, format)); err != nil {
 			w.failf("format: %v", err)

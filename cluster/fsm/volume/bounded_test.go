@@ -348,6 +348,7 @@ func (w *world) measureSeals() {
 
 func (w *world) measureSnapshots() {
 	w.try("", CreateSnapshot{Name: "second"})
+	w.try("", BeginTraces{})
 	w.try("", PinSnapshots{Dir: w.dir, IDs: []SnapshotID{1}})
 	w.try("a clone", IfUnchanged{w.sparse, w.attrOf(w.sparse).Change, Clone{Src: w.big, Dst: w.sparse, Snapshot: 1}})
 	w.try("a removal", IfUnchanged{w.big, w.attrOf(w.big).Change, Remove{Dir: cluster.RootIno, Name: "big"}})

@@ -218,8 +218,10 @@ func TestColumnsMatchBehavior(t *testing.T) {
 	w = newMetered(t, 0)
 	w.checker = checker
 	w.runSmallCases()
-	// Format does nothing in a formatted volume, and RecallDelegations only emits an event.
-	checker.effective[KindFormat], checker.effective[KindRecallDelegations] = true, true
+	// Format and BeginTraces do nothing after this volume's Format, and RecallDelegations only emits an event.
+	for _, kind := range []fsm.Kind{KindFormat, KindBeginTraces, KindRecallDelegations} {
+		checker.effective[kind] = true
+	}
 	for kind, r := range commands {
 		if r.handler.apply != nil && !checker.effective[fsm.Kind(kind)] {
 			t.Errorf("no command of kind %d changed a record: add one to runSmallCases", kind)

@@ -11,6 +11,8 @@ type Format struct {
 	// OneOrder makes a name's cookie independent of its directory, as on ext4, because programs pair the listings
 	// of two directories without sorting them.
 	OneOrder bool
+	// Traces has the effect of BeginTraces. It needs FeatureTraces.
+	Traces bool
 }
 
 // A CreateHow says what Create does with a name that exists.
@@ -90,8 +92,6 @@ type Remove struct {
 	// OnlyDirectory refuses other types with ENOTDIR, and NoDirectory a directory with
 	// EISDIR.
 	OnlyDirectory, NoDirectory bool
-	// Traced records the name for the file's old versions; see trace.go.
-	Traced bool
 }
 
 // A RemoveResult is what Remove returns.
@@ -110,8 +110,6 @@ type Rename struct {
 	ToName   string
 	// Dated records the arrival of the inode; see arrival.go.
 	Dated bool
-	// Traced records both names for the files' old versions; see trace.go.
-	Traced bool
 	// Aside makes ToName an Aside with Machine and Opened, if it is a client's name for this removed file.
 	Aside   bool
 	Machine string

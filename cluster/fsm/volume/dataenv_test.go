@@ -80,7 +80,7 @@ func newDataSized(t fataler, memTable uint64) *dataEnv {
 func newDataOn(t fataler, m *fsm.Machine) *dataEnv {
 	e := &dataEnv{t: t, m: m, view: View{m.Reader()}, writers: make(map[string]*testWriter)}
 	m.Listen(func(_ uint64, events []fsm.Event) { e.events = append(e.events, events...) })
-	e.must("", Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 2}})
+	e.must("", Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 2}, Traces: true})
 	return e
 }
 

@@ -13,7 +13,7 @@ const (
 	optionFreesQuota    option = 'q'
 	optionReplaced      option = 'r'
 	optionSparesSeals   option = 's'
-	optionTraced        option = 't'
+	optionTraces        option = 't'
 	optionLargeUnits    option = 'u'
 	optionFollowSizes   option = 'z'
 	optionBefore        option = 'B'

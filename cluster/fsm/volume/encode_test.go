@@ -153,6 +153,7 @@ var examples = []struct {
 	{CreateResult{Attr: someAttr, Dir: someChange, Created: true, Set: 0xff}, resultAs(DecodeCreateResult)},
 	{CreateSnapshot{Name: "s"}, decodeAs[CreateSnapshot]()},
 	{DeleteSnapshot{ID: 1}, decodeAs[DeleteSnapshot]()},
+	{BeginTraces{}, decodeAs[BeginTraces]()},
 	{SweepSnapshot{ID: 1}, decodeAs[SweepSnapshot]()},
 	{SetSnapshotSchedule{SnapshotSchedule{Hourly: 1, Daily: 2, Weekly: 300}}, decodeAs[SetSnapshotSchedule]()},
 	{RunSnapshotSchedule{Period: period.Daily}, decodeAs[RunSnapshotSchedule]()},

@@ -36,14 +36,12 @@ func (RemoveTree) Kind() fsm.Kind { return KindRemoveTree }
 // AppendTo appends the command's encoding to dst.
 func (c RemoveTree) AppendTo(dst []byte) []byte {
 	dst = appendUvarints(dst, uint64(c.Dir), uint64(c.Ino), uint64(c.Due))
-	dst = appendInos(codec.AppendString(codec.AppendString(dst, c.Name), c.Path), c.Keep)
-	return optionTraced.appendIf(dst, c.Traced)
+	return appendInos(codec.AppendString(codec.AppendString(dst, c.Name), c.Path), c.Keep)
 }
 
 func (c *RemoveTree) decode(d *codec.Dec) {
 	c.Dir, c.Ino, c.Due = cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), cluster.Time(d.Uvarint())
 	c.Name, c.Path, c.Keep = d.String(cluster.MaxName), d.String(MaxRemovalPath), decodeInos(d)
-	c.Traced = optionTraced.take(d)
 }
 
 // Kind returns KindUndoRemoval.
@@ -51,13 +49,11 @@ func (UndoRemoval) Kind() fsm.Kind { return KindUndoRemoval }
 
 // AppendTo appends the command's encoding to dst.
 func (c UndoRemoval) AppendTo(dst []byte) []byte {
-	dst = codec.AppendString(appendUvarints(dst, uint64(c.Ino), uint64(c.Dir)), c.Name)
-	return optionTraced.appendIf(dst, c.Traced)
+	return codec.AppendString(appendUvarints(dst, uint64(c.Ino), uint64(c.Dir)), c.Name)
 }
 
 func (c *UndoRemoval) decode(d *codec.Dec) {
 	c.Ino, c.Dir, c.Name = cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.String(cluster.MaxName)
-	c.Traced = optionTraced.take(d)
 }
 
 // Kind returns KindFreeRemoval.

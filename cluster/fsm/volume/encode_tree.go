@@ -14,7 +14,8 @@ func (c Format) AppendTo(dst []byte) []byte {
 	dst = append(dst, c.HashKey[:]...)
 	dst = appendClass(dst, c.Class)
 	dst = codec.AppendUvarint(dst, uint64(c.Mode))
-	return optionOneOrder.appendIf(dst, c.OneOrder)
+	dst = optionOneOrder.appendIf(dst, c.OneOrder)
+	return optionTraces.appendIf(dst, c.Traces)
 }
 
 func (c *Format) decode(d *codec.Dec) {
@@ -22,6 +23,7 @@ func (c *Format) decode(d *codec.Dec) {
 	c.Class = decodeClass(d)
 	c.Mode = d.Uvarint32()
 	c.OneOrder = optionOneOrder.take(d)
+	c.Traces = optionTraces.take(d)
 }
 
 // createOpen in an encoded CreateHow says that Create has an Open, at its end.
@@ -178,8 +180,7 @@ func (c Remove) AppendTo(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(c.Dir))
 	dst = codec.AppendString(dst, c.Name)
 	dst = optionDirectory.appendIf(dst, c.OnlyDirectory)
-	dst = optionNonDirectory.appendIf(dst, c.NoDirectory)
-	return optionTraced.appendIf(dst, c.Traced)
+	return optionNonDirectory.appendIf(dst, c.NoDirectory)
 }
 
 func (c *Remove) decode(d *codec.Dec) {
@@ -188,7 +189,6 @@ func (c *Remove) decode(d *codec.Dec) {
 	c.Name = d.String(maxString)
 	c.OnlyDirectory = optionDirectory.take(d)
 	c.NoDirectory = optionNonDirectory.take(d)
-	c.Traced = optionTraced.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.
@@ -219,7 +219,7 @@ func (c Rename) AppendTo(dst []byte) []byte {
 	if c.Aside {
 		dst = codec.AppendBool(codec.AppendString(append(dst, byte(optionAside)), c.Machine), c.Opened)
 	}
-	return optionTraced.appendIf(dst, c.Traced)
+	return dst
 }
 
 func (c *Rename) decode(d *codec.Dec) {
@@ -232,7 +232,6 @@ func (c *Rename) decode(d *codec.Dec) {
 	if c.Aside = optionAside.take(d); c.Aside {
 		c.Machine, c.Opened = d.String(maxString), d.Bool()
 	}
-	c.Traced = optionTraced.take(d)
 }
 
 // AppendTo appends the result's encoding to dst.

@@ -75,14 +75,14 @@ const (
 	KindSwapSnapshotSchedule   fsm.Kind = 83
 	KindChangeSnapshotSchedule fsm.Kind = 84
 	KindReopenSeal             fsm.Kind = 85
-	// 86 is free.
-	KindSwapQuota      fsm.Kind = 87
-	KindOffload        fsm.Kind = 88
-	KindObjectsDeleted fsm.Kind = 89
-	KindDequeueCold    fsm.Kind = 90
-	KindFenceKey       fsm.Kind = 91
-	KindMoveTree       fsm.Kind = 92
-	KindAtPath         fsm.Kind = 93 | byteNames
+	KindBeginTraces            fsm.Kind = 86
+	KindSwapQuota              fsm.Kind = 87
+	KindOffload                fsm.Kind = 88
+	KindObjectsDeleted         fsm.Kind = 89
+	KindDequeueCold            fsm.Kind = 90
+	KindFenceKey               fsm.Kind = 91
+	KindMoveTree               fsm.Kind = 92
+	KindAtPath                 fsm.Kind = 93 | byteNames
 	// 94 and 95 are free.
 	KindImportObjects fsm.Kind = 96
 	KindPruneImport   fsm.Kind = 97

@@ -66,7 +66,6 @@ func applyMoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *MoveTree, dst []byte) ([]byte
 	n := mustInode(tx, &e.Dirent)
 	n.touch(tx)
 	n.arrive(tx)
-	traceFile(tx, &n, fileName{from.Ino, e.Name}, fileName{dir.Ino, name})
 	if n.Type == cluster.TypeDirectory {
 		n.copied = copyMark{}
 		tx.Publish(EventPermissions{Ino: n.Ino})

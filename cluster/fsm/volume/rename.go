@@ -94,13 +94,6 @@ func applyRename(tx *fsm.Tx, _ *fsm.Envelope, c *Rename, dst []byte) ([]byte, cl
 	if errno := r.allowed(); errno != cluster.OK {
 		return dst, errno
 	}
-	if c.Traced {
-		dest := fileName{c.ToDir, c.ToName}
-		traceFile(tx, &r.moved, fileName{c.FromDir, c.FromName}, dest)
-		if r.replaces {
-			traceFile(tx, &r.replaced, dest, dest)
-		}
-	}
 	if errno := r.apply(tx, &rec); errno != cluster.OK {
 		return dst, errno
 	}
@@ -170,6 +163,10 @@ func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
 		return r.setAside(tx)
 	}
 	isDir := r.moved.Type == cluster.TypeDirectory
+	traceMove(tx, &r.moved, r.from, r.FromName, r.to, r.ToName)
+	if r.replaces && isTraced(tx, &r.replaced) { // the name's followers stay, and pass to the moved file
+		traceFile(tx, &r.replaced, fileName{r.ToDir, r.ToName}, fileName{})
+	}
 	deleteDirent(tx, r.FromDir, &r.source)
 	r.from.Entries--
 	if isDir {

@@ -24,7 +24,7 @@ func newSealEnv(t *testing.T) *sealEnv {
 	e := &sealEnv{}
 	e.dataEnv, e.corrupt = newRaw(t)
 	t.Cleanup(e.close)
-	e.must("", Format{Mode: 0o777, Class: cluster.Class{Copies: 2}})
+	e.must("", Format{Mode: 0o777, Class: cluster.Class{Copies: 2}, Traces: true})
 	e.open("a", "n1")
 	e.top = e.add(cluster.RootIno, "set", cluster.TypeDirectory)
 	e.sub = e.add(e.top, "sub", cluster.TypeDirectory)

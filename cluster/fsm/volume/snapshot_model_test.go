@@ -121,9 +121,9 @@ func (m *snapshotModel) command() fsm.Body {
 	case 3:
 		return Link{Ino: file(), Dir: dir(), Name: name}
 	case 4, 5:
-		return Remove{Dir: dir(), Name: name, Traced: true}
+		return Remove{Dir: dir(), Name: name}
 	case 6:
-		return Rename{FromDir: dir(), FromName: name, ToDir: dir(), ToName: oneOf(m.rnd, modelNames), Traced: true}
+		return Rename{FromDir: dir(), FromName: name, ToDir: dir(), ToName: oneOf(m.rnd, modelNames)}
 	case 7:
 		return SetAttr{Ino: file(), Attr: cluster.SetAttr{Mask: cluster.SetSize | cluster.SetMode, Size: off, Mode: n}}
 	case 8, 9:

@@ -17,6 +17,7 @@ const (
 	snapshotRestores = 'r' // id
 	snapshotRecords  = 's' // id
 	snapshotTraces   = 't' // ino: see trace.go
+	snapshotVacated  = 'v' // directory, name, ino: an index of the traces
 )
 
 var (

@@ -90,6 +90,7 @@ func commandRows() [256]row {
 
 		KindCreateSnapshot:      {command(applyCreateSnapshot), exempt, unscoped, uncharged},
 		KindDeleteSnapshot:      {command(applyDeleteSnapshot), exempt, unscoped, uncharged},
+		KindBeginTraces:         {command(applyBeginTraces).needs(FeatureTraces), exempt, noInodes, uncharged},
 		KindSweepSnapshot:       {command(applySweepSnapshot), exempt, noInodes, uncharged},
 		KindRunSnapshotSchedule: {command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
 		KindBeginRestore:        {command(applyBeginRestore), grows, unscoped, beginRestoreCharge},

@@ -81,8 +81,6 @@ type RemoveTree struct {
 	Path string
 	Due  cluster.Time
 	Keep []cluster.Ino // directories that the tree must not contain, such as the roots of exports
-	// Traced records the name for a file's old versions; see trace.go.
-	Traced bool
 }
 
 // UndoRemoval gives a removed tree the name Dir/Name. It fails with ENOENT if the removal is gone,
@@ -92,8 +90,6 @@ type UndoRemoval struct {
 	Ino  cluster.Ino
 	Dir  cluster.Ino
 	Name string
-	// Traced records both names for a file's old versions; see trace.go.
-	Traced bool
 }
 
 // FreeRemoval deletes up to Max names of a removed tree, and finally the removal. It does nothing
@@ -187,10 +183,6 @@ func applyRemoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveTree, dst []byte) ([]
 	}
 	n := mustInode(tx, &e.Dirent)
 	n.touch(tx)
-	if c.Traced {
-		name := fileName{c.Dir, c.Name}
-		traceFile(tx, &n, name, name)
-	}
 	r.store(tx, &trash)
 	tx.Publish(EventRemovals{})
 	return dst, moveEntry(tx, &rec, &n, &dir, &e, &trash, removalName(c.Ino))
@@ -199,6 +191,7 @@ func applyRemoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *RemoveTree, dst []byte) ([]
 // moveEntry moves the entry e of from, which names n, to an unused name in to. It
 // stores the three inodes, and leaves n in its quota tree.
 func moveEntry(tx *fsm.Tx, rec *record, n, from *inode, e *slot, to *inode, name string) cluster.Errno {
+	traceMove(tx, n, from, e.Name, to, name)
 	deleteDirent(tx, from.Ino, e)
 	from.Entries--
 	to.Entries++
@@ -241,10 +234,6 @@ func applyUndoRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *UndoRemoval, dst []byte) (
 	trash := openTrash(tx, &rec)
 	e, _ := findDirent(tx, &rec, trash.Ino, removalName(c.Ino))
 	n := mustInode(tx, &e.Dirent)
-	if c.Traced && n.Nlink == 1 { // a file with further names may be sealed, and no trace can follow it
-		n.touch(tx) // a trace needs an old version
-		traceFile(tx, &n, fileName{r.Dir(), path.Base(r.Path)}, fileName{c.Dir, c.Name})
-	}
 	errno := moveEntry(tx, &rec, &n, &trash, &e, &dir, c.Name)
 	n.joinTree(tx, &dir)
 	r.forget(tx, &trash)

@@ -399,7 +399,7 @@ func TestMovedFileLeavesATrace(t *testing.T) {
 	w.snapshot("s")
 	w.must("", w.moveOf("/file", "/private/file"))
 	w.check()
-	if dir, _ := w.view.Whereabouts(file); dir != private {
+	if dir := w.view.Whereabouts(file).Dir; dir != private {
 		t.Errorf("the trace leads to directory %d", dir)
 	}
 }
@@ -410,20 +410,18 @@ func TestTraceFollowsAFileThroughTheTrash(t *testing.T) {
 	file, private := w.create("file"), w.mkdirs(cluster.RootIno, "private")[0]
 	want := func(when string, wantDir, wantSuccessor cluster.Ino) {
 		w.check()
-		if dir, successor := w.view.Whereabouts(file); dir != wantDir || successor.Ino != wantSuccessor {
-			t.Errorf("%s, the trace leads to directory %d and file %d", when, dir, successor.Ino)
+		if got := w.view.Whereabouts(file); got.Dir != wantDir || got.Successor.Ino != wantSuccessor {
+			t.Errorf("%s, the trace leads to directory %d and file %d", when, got.Dir, got.Successor.Ino)
 		}
 	}
 	remove := func(dir cluster.Ino) {
-		c := w.removalOf(dir, "file")
-		c.Traced = true
-		w.must("", c)
+		w.must("", w.removalOf(dir, "file"))
 	}
 	w.snapshot("first")
 	remove(cluster.RootIno)
 	want("in the trash", cluster.RootIno, w.create("file"))
 	w.snapshot("second")
-	w.must("", UndoRemoval{Ino: file, Dir: private, Name: "file", Traced: true})
+	w.must("", UndoRemoval{Ino: file, Dir: private, Name: "file"})
 	want("after the undo", private, 0)
 	remove(private)
 	w.free(file, 1)

@@ -35,6 +35,9 @@ func applyFormat(tx *fsm.Tx, _ *fsm.Envelope, c *Format, dst []byte) ([]byte, cl
 	v.addClass(c.Class)
 	noteTier(tx, c.Class.Remote)
 	storeRecord(tx, &v)
+	if c.Traces {
+		tx.Set(tracingKey, nil)
+	}
 	storeInode(tx, &inode{
 		Ino:    cluster.RootIno,
 		Gen:    rootGen,
@@ -111,6 +114,7 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	case n.Nlink >= maxLinks:
 		return dst, cluster.EMLINK
 	}
+	traceMove(tx, &n, nil, "", &dir, c.Name)
 	errno = insertDirent(tx, &rec, dir.Ino, Dirent{Ino: n.Ino, Gen: n.Gen, Type: n.Type, Name: c.Name})
 	if errno != cluster.OK {
 		return dst, errno
@@ -160,10 +164,6 @@ func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cl
 	case n.Entries > 0:
 		return dst, cluster.ENOTEMPTY
 	}
-	if c.Traced {
-		name := fileName{c.Dir, c.Name}
-		traceFile(tx, &n, name, name)
-	}
 	before := dir.Change
 	if errno := removeEntry(tx, &dir, &e, &n); errno != cluster.OK {
 		return dst, errno
@@ -173,6 +173,7 @@ func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cl
 
 // removeEntry deletes the entry e of dir, which names n.
 func removeEntry(tx *fsm.Tx, dir *inode, e *slot, n *inode) cluster.Errno {
+	traceMove(tx, n, dir, e.Name, nil, "")
 	deleteDirent(tx, dir.Ino, e)
 	dir.Entries--
 	if n.Type == cluster.TypeDirectory {

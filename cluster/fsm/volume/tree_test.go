@@ -34,7 +34,7 @@ func newTree(tb testing.TB) *treeEnv {
 
 // openTree returns a formatted volume, and a function that closes it.
 func openTree(tb testing.TB) (*treeEnv, func()) {
-	return openFormatted(tb, Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o755, Class: cluster.Class{Copies: 3}})
+	return openFormatted(tb, Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o755, Class: cluster.Class{Copies: 3}, Traces: true})
 }
 
 func openFormatted(tb testing.TB, format Format) (*treeEnv, func()) {

@@ -130,7 +130,7 @@ func (r *rig) newGroup(class cluster.Class) *group {
 	r.must(err)
 	r.Cleanup(func() { r.must(m.Close()) })
 	g := &group{Machine: m}
-	g.do(volume.Format{Class: class, Mode: 0o777})
+	g.do(volume.Format{Class: class, Mode: 0o777, Traces: true})
 	return g
 }
 

@@ -224,9 +224,18 @@ func TestSnapshotFollowsName(t *testing.T) {
 	hide := func(r *rig, name string) {
 		r.ok(procRename, r.root, name, r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
 	}
+	moveByLink := func(r *rig) {
+		r.ok(procLink, r.lookup(r.root, "f"), r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
+		r.ok(procRemove, r.root, "f")
+	}
+	saveWithBackup := func(r *rig) {
+		rename(r, "f", "f~")
+		r.create("f", 0o644)
+		r.ok(procRemove, r.root, "f~")
+	}
 	trash := func(r *rig) cluster.Ino {
 		ino := r.file(r.lookup(r.root, "f")).Ino
-		r.group.do(volume.RemoveTree{Dir: cluster.RootIno, Name: "f", Ino: ino, Path: "/f", Due: 1 << 62, Traced: true})
+		r.group.do(volume.RemoveTree{Dir: cluster.RootIno, Name: "f", Ino: ino, Path: "/f", Due: 1 << 62})
 		return ino
 	}
 	for name, c := range map[string]struct {
@@ -257,7 +266,7 @@ func TestSnapshotFollowsName(t *testing.T) {
 		"put into the trash": {func(r *rig) { trash(r) }, true},
 		"restored from the trash out of reach": {func(r *rig) {
 			private := r.file(r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque)
-			r.group.do(volume.UndoRemoval{Ino: trash(r), Dir: private.Ino, Name: "f", Traced: true})
+			r.group.do(volume.UndoRemoval{Ino: trash(r), Dir: private.Ino, Name: "f"})
 		}, false},
 		"removed": {func(r *rig) { r.ok(procRemove, r.root, "f") }, true},
 		"rotated": {func(r *rig) {
@@ -265,6 +274,39 @@ func TestSnapshotFollowsName(t *testing.T) {
 			r.create("f", 0o600)
 		}, true},
 		"moved out of reach": {func(r *rig) { hide(r, "f") }, false},
+		"replaced, then moved out of reach": {func(r *rig) {
+			replace(r, 0o644)
+			hide(r, "f")
+		}, false},
+		"replaced, then renamed": {func(r *rig) {
+			replace(r, 0o644)
+			rename(r, "f", "g")
+		}, true},
+		"replaced by a private file, then renamed twice": {func(r *rig) {
+			replace(r, 0o600)
+			rename(r, "f", "g")
+			rename(r, "g", "h")
+		}, false},
+		"saved twice": {func(r *rig) {
+			saveWithBackup(r)
+			saveWithBackup(r)
+		}, true},
+		"saved twice, moved out of reach, and its name used again": {func(r *rig) {
+			saveWithBackup(r)
+			saveWithBackup(r)
+			hide(r, "f")
+			r.create("f", 0o644)
+			saveWithBackup(r)
+		}, false},
+		"moved out of reach as a link": {moveByLink, false},
+		"replaced, then moved out of reach as a link": {func(r *rig) {
+			replace(r, 0o644)
+			moveByLink(r)
+		}, false},
+		"a new link removed": {func(r *rig) {
+			r.ok(procLink, r.lookup(r.root, "f"), r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
+			r.ok(procRemove, r.lookup(r.root, "private"), "f")
+		}, true},
 		"one of two names moved": {func(r *rig) {
 			r.ok(procLink, r.lookup(r.root, "f"), r.root, "link")
 			hide(r, "link")
@@ -282,7 +324,7 @@ func TestSnapshotFollowsName(t *testing.T) {
 
 			id := r.file(old).Snapshot
 			r.group.do(volume.DeleteSnapshot{ID: id}, volume.SweepSnapshot{ID: id})
-			dir, _ := volume.View{Reader: r.group.Reader()}.Whereabouts(f.Ino)
+			dir := volume.View{Reader: r.group.Reader()}.Whereabouts(f.Ino).Dir
 			equal(t, "the traced directory after the sweep", dir, 0)
 		})
 	}

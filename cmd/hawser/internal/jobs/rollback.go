@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/rollback"
 )
@@ -22,6 +21,5 @@ func (j *Jobs) RollbackWorker(ctx context.Context, v *member.Volume, report func
 		Volume: v, Report: report,
 		Propose: writer.ProposeOrAbandon,
 		Dirty:   func(ctx context.Context) (map[cluster.Ino]bool, error) { return j.cfg.dirtyFiles(ctx, v) },
-		Traced:  volume.FeatureTraces.Check(j.cfg.Member.Level()) == nil,
 	}, err
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -32,7 +31,7 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "snapshot maintenance", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) error {
-			progress, err := snapshotRound(ctx, v, cfg.Logger)
+			progress, err := cfg.snapshotRound(ctx, v)
 			if progress {
 				wake.Notify()
 			}
@@ -42,8 +41,11 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 }
 
 // snapshotRound commits each pending command once, and reports whether any succeeded.
-func snapshotRound(ctx context.Context, v *member.Volume, log *slog.Logger) (progress bool, err error) {
+func (cfg *Config) snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
+	if cfg.Member.Level() >= volume.FeatureTraces.Level && v.View().Formatted() && !v.View().Tracing() {
+		commands = append(commands, volume.BeginTraces{})
+	}
 	due, err := duePeriods(ctx, v)
 	for _, p := range due {
 		commands = append(commands, volume.RunSnapshotSchedule{Period: p})
@@ -53,7 +55,7 @@ func snapshotRound(ctx context.Context, v *member.Volume, log *slog.Logger) (pro
 		case e == nil:
 			progress = true
 			if run, ok := c.(volume.RunSnapshotSchedule); ok {
-				log.Info("ran the snapshot schedule", event.Snapshot.Attr(), "volume", v.Name(), "period", run.Period.String())
+				cfg.Logger.Info("ran the snapshot schedule", event.Snapshot.Attr(), "volume", v.Name(), "period", run.Period.String())
 			}
 		case errors.Is(e, cluster.ENOSPC) && c.Kind() == volume.KindRunSnapshotSchedule:
 			err = fmt.Errorf("a scheduled snapshot would exceed the limit of %d: delete some snapshots", volume.MaxSnapshots)

@@ -39,7 +39,7 @@ type fixture struct {
 func newFixture(t *testing.T, rule Rule, files ...string) *fixture {
 	f := &fixture{T: t, Volume: jobtest.NewVolume(t), now: time.Unix(1e9, 0), bucket: objtest.New()}
 	f.Proposer = f.propose
-	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})
+	f.must(volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755, Traces: true})
 	f.must(&fsm.OpenWriter{Node: "n1", Nonce: 1})
 	f.dir = f.create(cluster.RootIno, "run", cluster.TypeDirectory)
 	f.write(files...)

@@ -76,7 +76,7 @@ func newSite(t *testing.T) *site {
 	s := &site{Volume: jobtest.NewVolume(t), t: t, dir: filepath.Join(t.TempDir(), "source"), blobs: [][]byte{nil}}
 	s.Proposer = func(b fsm.Body) ([]byte, error) { return s.apply(0, b) }
 	check(os.Mkdir(s.dir, 0o755))
-	must(s.apply(0, volume.Format{Mode: 0o755, Class: cluster.Class{Copies: 1}}))
+	must(s.apply(0, volume.Format{Mode: 0o755, Class: cluster.Class{Copies: 1}, Traces: true}))
 	must(s.apply(0, &fsm.OpenWriter{Node: "n1", Nonce: 1}))
 	s.do(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
 	s.root = s.create(cluster.RootIno, "copy", cluster.TypeDirectory)

@@ -168,7 +168,7 @@ func (x *execution) remove(ctx context.Context, s *surplus) error {
 			return err
 		}
 		// Another step may remove the file's other names meanwhile, which also changes it.
-		_, err = x.commitIf(ctx, &have.Attr, volume.Remove{Dir: s.dir, Name: s.name, Traced: x.Traced})
+		_, err = x.commitIf(ctx, &have.Attr, volume.Remove{Dir: s.dir, Name: s.name})
 		if !errors.Is(err, cluster.ECONFLICT) || retried {
 			return err
 		}
@@ -182,7 +182,7 @@ func (x *execution) setAside(ctx context.Context, s *surplus) error {
 
 // move renames s, unless that would replace something.
 func (x *execution) move(ctx context.Context, s *surplus, dir cluster.Ino, name string) error {
-	rename := volume.Rename{FromDir: s.dir, FromName: s.name, ToDir: dir, ToName: name, Traced: x.Traced}
+	rename := volume.Rename{FromDir: s.dir, FromName: s.name, ToDir: dir, ToName: name}
 	err := x.commit(ctx, volume.IfUnchanged{Ino: s.ino, Command: rename})
 	if err == nil {
 		s.dir, s.name = dir, name

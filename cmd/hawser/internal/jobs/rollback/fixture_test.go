@@ -30,7 +30,7 @@ type fixture struct {
 
 func newVolume(t *testing.T) *fixture {
 	f := &fixture{T: t, Volume: jobtest.NewVolume(t), dirty: func() map[cluster.Ino]bool { return nil }}
-	f.check(errOf(f.apply(0, volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755})))
+	f.check(errOf(f.apply(0, volume.Format{Class: cluster.Class{Copies: 1}, Mode: 0o755, Traces: true})))
 	f.check(errOf(f.apply(0, &fsm.OpenWriter{Node: "n1", Nonce: 1})))
 	f.must(volume.PutReplicaSet{Set: volume.ReplicaSet{Members: []cluster.StoreID{1}, Copies: 1}})
 	return f
@@ -195,7 +195,7 @@ func noDirtyFiles(context.Context) (map[cluster.Ino]bool, error) { return nil, n
 
 func (f *fixture) attempt(snapshot string) (undo string, err error) {
 	w := Worker{
-		Volume: f, Report: func(Progress) {}, Traced: true,
+		Volume: f, Report: func(Progress) {},
 		Dirty:   func(context.Context) (map[cluster.Ino]bool, error) { return f.dirty(), nil },
 		Propose: f.propose,
 	}

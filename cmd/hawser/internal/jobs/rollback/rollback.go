@@ -58,8 +58,6 @@ type Worker struct {
 	Dirty func(context.Context) (map[cluster.Ino]bool, error)
 	// Report is called before the first change and after each step, never concurrently.
 	Report func(Progress)
-	// Traced lets the old versions of files follow the rollback's changes. It needs volume.FeatureTraces.
-	Traced bool
 }
 
 // Preview returns what a rollback would change now, or why it would be refused.

@@ -492,10 +492,10 @@ func TestOldVersionsFollowRollback(t *testing.T) {
 	f.write("d/changed=new")
 	f.rename("d/private/moved", "d/moved")
 	f.rollBack("s", want)
-	if _, successor := f.View().Whereabouts(changed); successor.Ino != f.ino("d/changed") {
+	if successor := f.View().Whereabouts(changed).Successor; successor.Ino != f.ino("d/changed") {
 		t.Errorf("the replaced file has the successor %d, want %d", successor.Ino, f.ino("d/changed"))
 	}
-	if dir, _ := f.View().Whereabouts(moved); dir != f.ino("d/private") {
+	if dir := f.View().Whereabouts(moved).Dir; dir != f.ino("d/private") {
 		t.Errorf("the moved file is traced to directory %d, want %d", dir, f.ino("d/private"))
 	}
 }

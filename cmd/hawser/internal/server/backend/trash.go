@@ -31,8 +31,6 @@ type trashService struct {
 	keep   time.Duration
 }
 
-func (svc *trashService) traces() bool { return svc.member.Level() >= volume.FeatureTraces.Level }
-
 // RemoveTree takes a file or tree out of the namespace. The volume's leader frees it when it is due.
 func (svc *trashService) RemoveTree(ctx context.Context, req api.RemoveTreeRequest) (api.Removal, error) {
 	name, keep := path.Clean("/"+req.Exact()), svc.keep
@@ -71,7 +69,7 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	if err != nil {
 		return api.Removal{}, err
 	}
-	c.Keep, c.Traced = slices.Sorted(maps.Keys(busy)), svc.traces()
+	c.Keep = slices.Sorted(maps.Keys(busy))
 	now := v.Group.Now()
 	if keep > 0 { // a Due of 0 has come whatever the clock says
 		c.Due = now + cluster.Time(keep)
@@ -298,7 +296,7 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 		return undoDeletions(ctx, v, &r, from, to)
 	}
 	r.Path = to
-	c := volume.UndoRemoval{Ino: r.Ino, Dir: v.View().DirAt(path.Dir(r.Path)), Name: path.Base(r.Path), Traced: svc.traces()}
+	c := volume.UndoRemoval{Ino: r.Ino, Dir: v.View().DirAt(path.Dir(r.Path)), Name: path.Base(r.Path)}
 	name := "/" + v.Name() + r.Path
 	if req.To == nil && c.Dir != 0 && c.Dir != r.Dir() { // the tree may rely on the permissions of its directory
 		return api.Removal{}, cluster.ECONFLICT.Errorf("%q is not the directory from which the tree was removed: check who can enter it, and give the path with --to", path.Dir(name))

@@ -33,6 +33,6 @@ func mkdirCommand() *cobra.Command {
 		if req.GID, err = parse.Group(*group); err != nil {
 			return err
 		}
-		return c.announce(c.CreateDirectory(ctx, req), "the directory %s exists", bytename.Path(c.args[0]))
+		return c.announce(c.CreateDirectory(ctx, req), "the directory %s is ready", bytename.Path(c.args[0]))
 	}))
 }

@@ -66,7 +66,10 @@ func backupCreate() *cobra.Command {
 		Long: "Take a snapshot, and send what has changed since the last backup to DEST. The schedule, retention and\n" +
 			"rate stay in force until you change them; 0 resets each. Without a retention, all backups are kept.\n" +
 			"The VOLUME / is the whole cluster: every volume, also later ones, and the configuration.\n" +
-			"A DIR is sent once, in full, to a DEST of its own. Exit status 0 means that the backup is complete.\n\n" + graceHelp,
+			"A DIR is sent once, in full, to a DEST of its own. Exit status 0 means that the backup is complete.\n" +
+			"A file with a hard link outside DIR is archived with only the names inside.\n\n" +
+			"File data is not compressed, and a copied or cloned file is sent again. The periods of --keep-daily and\n" +
+			"similar flags are in UTC, and weeks start on Monday. The backups of a deleted or excluded volume stay.\n\n" + graceHelp,
 		Example: "  hawser backup create /main s3://vault/main\n  hawser backup create /main /mnt/nas/main --every 1h --keep-within 7d\n" +
 			"  hawser backup create / s3://vault/site --every 1h --keep 24 --keep-daily 14 --keep-monthly 12 --exclude scratch --key vault\n" +
 			"  hawser backup create /main/home/ada s3://vault/left/ada",
@@ -172,7 +175,11 @@ func backupRestore() *cobra.Command {
 			"The volumes in its junctions are restored and placed too. They keep their names if NEWVOLUME\n" +
 			"does, and are otherwise named NEWVOLUME-NAME. If the command is interrupted, repeat it.\n" +
 			"With / as NEWVOLUME, restore the backup of a whole cluster on a new one. Its exports open when all volumes are complete.\n" +
-			"It ends with a list of what it could not bring back, and fails unless that is empty.",
+			"It ends with a list of what it could not bring back, and fails unless that is empty.\n\n" +
+			"A restore only reads DEST. Reservations do not come back, imports and migrations become ordinary files, and\n" +
+			"the grace periods of quotas and the ages under purge rules begin again. A volume whose pool is missing goes\n" +
+			"to another pool. To end the restore of a volume, delete that volume.\n" +
+			"For the archive of a directory within a junction, --path takes the path that `backup create` has printed.",
 		Example: "  hawser backup restore s3://vault/main /restored --backup 12\n  hawser backup restore s3://vault/main /standby --follow\n" +
 			"  hawser backup restore s3://vault/main /main/recovered --path /main/runs/42\n  hawser backup restore s3://vault/site /",
 	}
@@ -248,6 +255,7 @@ func backupPromote() *cobra.Command {
 func backupVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify DEST", Short: "Read backups and verify their checksums", Args: cobra.ExactArgs(1),
+		Long:    "Read backups and verify their checksums. Incomplete backups are counted, but do not make the command fail.",
 		Example: "  hawser backup verify s3://vault/main",
 	}
 	var o backup.Options

@@ -51,6 +51,8 @@ func classSet() *cobra.Command {
 			"it has been cold for ec.after.\n\n" +
 			"--convert applies the class, except consistency, to existing files and their data. The conversion\n" +
 			"continues in the background if you interrupt the command: see `hawser class conversions`.\n" +
+			"Converting from unit=none to a unit moves nearly all data. With remote=none, a conversion brings back all\n" +
+			"cold data below PATH, also in subdirectories that have a remote.\n" +
 			"Where conversions overlap, the later one decides.\n\n" +
 			"A change that reduces redundancy says so, and asks on a terminal unless you pass --yes.",
 	}

@@ -24,7 +24,11 @@ func datasetImport() *cobra.Command {
 		Long: "List the objects under PREFIX and create a file for each in PATH, a new or empty directory. Data is\n" +
 			"fetched when it is read, or by `hawser dataset warm`. The bucket must belong to a remote (see\n" +
 			"`hawser remote add`); REMOTE:PREFIX names one.\n\n" +
-			"The import continues in the background if you interrupt the command; `hawser dataset cancel` stops it.",
+			"The import continues in the background if you interrupt the command; `hawser dataset cancel` stops it.\n" +
+			"Start readers only when it has finished. Quotas count the files' full size. To delete the dataset, unseal it\n" +
+			"and remove the files, which leaves the objects alone.\n\n" +
+			"Some objects have no usable checksum, such as multipart uploads on some servers. --verify counts them, and\n" +
+			"trusts the bytes of its first read.",
 		Example: "  hawser dataset import s3://datasets/imagenet /main/imagenet\n  hawser dataset import s3://datasets/imagenet /main/imagenet --refresh",
 	}
 	var req api.ImportRequest

@@ -128,7 +128,8 @@ func deletionsConfirm() *cobra.Command {
 func deletionsLog() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "log PATH", Short: "List what was deleted at and below a path, and why", Args: cobra.ExactArgs(1),
-		Long:    "List the recorded deletions, oldest first. -o json prints one object on each line.",
+		Long: "List the recorded deletions, oldest first. -o json prints one object on each line. Backups do not\n" +
+			"include these records.",
 		Example: "  hawser deletions log /main\n  hawser deletions log /scratch/alice --since 1d -o json",
 	}
 	since := cmd.Flags().Duration("since", 0, "list only the deletions of this last period")

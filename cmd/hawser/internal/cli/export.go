@@ -50,7 +50,15 @@ Options, with the default first:
   limit_users=UID:UID                apply the limits for users only to these
   fallback                           try this rule only after the export's other rules
 
-Other options of exports(5), such as sync and fsid=, are accepted and have no effect.`
+Other options of exports(5), such as sync and fsid=, are accepted and have no effect.
+Clients therefore mount the full path despite fsid=0.
+
+PATH must exist and contain no symbolic link. Each node resolves host names and netgroups every minute,
+and a name that has never resolved matches nobody. A host whose name leaves DNS gets the stricter of its
+old rule and the next one that matches. If neither is stricter, its programs wait.
+
+audit= also covers the exports and Kubernetes claims inside the export, unless their rule has audit=none.
+An export with audit= grants no write delegations.`
 
 func exportCommand() *cobra.Command {
 	cmd := &cobra.Command{

@@ -24,7 +24,10 @@ func junctionCommand() *cobra.Command {
 		Long: "A junction makes a volume appear at a directory of another volume, which can be in another pool.\n" +
 			"Clients cross it without any configuration.\n\n" +
 			"`rm --one-file-system`, `find -xdev` and `rsync -x` do not stop at a junction that the client has not\n" +
-			"entered yet, and can delete the files in that volume's root. See docs/volumes.md.",
+			"entered yet, and can delete the files in that volume's root. See docs/volumes.md.\n\n" +
+			"A volume can be in only one junction, and a sealed tree or a standby cannot get one.\n\n" +
+			"The JSON output of a command that includes junctions describes the path's own volume, and lists the others\n" +
+			"under inner. If you name --junctions, most of those commands print one list of all volumes instead.",
 		Example: "  hawser junction add /main/datasets/laion laion\n  hawser junction list",
 	}
 	cmd.AddCommand(junctionAdd(), junctionList(), junctionRemove())

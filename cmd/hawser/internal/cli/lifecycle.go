@@ -67,7 +67,13 @@ func lifecycleSet() *cobra.Command {
 		Use: "set PATH", Short: "Create or change a lifecycle or purge rule", Args: cobra.ExactArgs(1),
 		Long: "Change the given settings and keep the others; the value none turns one off. A new rule also\n" +
 			"applies to existing entries, so try --dry-run first. A PATH with wildcards covers each\n" +
-			"directory that matches, now or later, separately.\n\n" + graceHelp + "\n" +
+			"directory that matches, now or later, separately. If it matches too many entries, the rule\n" +
+			"skips the directories of the owner who has the most. Write \\* for a directory whose name is *.\n\n" +
+			"In a sticky directory, --keep deletes a user's entry only for newer entries of the same user, the\n" +
+			"directory's owner or root. With --marker, the entries that lack it stay until you delete them.\n\n" +
+			"--copy-to writes the objects PREFIX/ENTRY/FILE. If PATH has wildcards, the name of the matching directory\n" +
+			"precedes ENTRY. The manifest lists the objects and symbolic links. Empty directories and special files are\n" +
+			"not copied, and holes are sent as zeros. A copy fails if the entry's owner cannot read all of the entry.\n\n" + graceHelp + "\n" +
 			"A pass that would delete a large share of its tree waits for `hawser deletions confirm`, even with --yes.",
 		Example: "  hawser lifecycle set /main/run1 --match 'step-*' --keep 3 --marker .metadata --dry-run\n" +
 			"  hawser lifecycle set '/main/runs/*' --match 'step-*' --keep 3 --copy-to lake:runs\n" +

@@ -29,7 +29,16 @@ func migrateCommand() *cobra.Command {
 			"and holes. SOURCE is nfs://HOST[:PORT]/EXPORT, or a directory in a node's migrate.directories.\n" +
 			"All nodes of the volume that can read it share the work. It is never written.\n\n" +
 			"Repeating the command copies only what has changed, and keeps files that clients have changed in\n" +
-			"PATH. The copy continues in the background if you interrupt the command, and resumes after a crash.",
+			"PATH. The copy continues in the background if you interrupt the command, and resumes after a crash.\n" +
+			"A file that a client has open for writing is kept even with --overwrite. Reading can update the source's\n" +
+			"access times. NFS does not show project IDs or flags, so list those on the server with `lsattr -Rp`.\n\n" +
+			"Patterns of --exclude:\n" +
+			"  old/logs         a path that ends with these names\n" +
+			"  /old/logs        that path from the top of SOURCE\n" +
+			"  cache/           only directories\n" +
+			"  /runs/**/core    /runs/a/b/core, but not /runs/core\n\n" +
+			"--files-from needs an earlier full pass, and has no dry run. Separate the paths by newlines or NUL bytes.\n" +
+			"A listed directory covers its own entries, but only those subdirectories that are listed or new.",
 		Example: "  hawser migrate nfs://filer/vol/home /main/home --rate 500MiB/s\n" +
 			"  hawser migrate /lustre/projects /main/projects --delete --verify",
 	}

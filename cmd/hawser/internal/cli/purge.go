@@ -19,7 +19,8 @@ func lifecycleDue() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "due PATH", Short: "Show what a purge rule deletes for each user", Args: cobra.ExactArgs(1),
 		Long: "Scan the directory of a rule with --purge-after, and add up the files that it deletes unless they are used\n" +
-			"first. With --files or --user, list the files instead; -o json then prints one object on each line.",
+			"first. With --files or --user, list the files instead; -o json then prints one object on each line,\n" +
+			"with the file's path, uid, bytes and due.",
 		Example: "  hawser lifecycle due /scratch --within 7d\n  hawser lifecycle due /scratch --within 7d --user 1001",
 	}
 	var req api.DueRequest

@@ -35,6 +35,8 @@ func quotaSet() *cobra.Command {
 			"--each-user and --each-group limit every id except 0. A quota set with --user or --group replaces all\n" +
 			"limits of that default, so one without limits exempts its owner. With --grace, a user or group that\n" +
 			"has exceeded a soft limit for that long gets EDQUOT until its usage is within the limit again.\n\n" +
+			"The size includes reserved bytes, extended attributes, 256 bytes for each name of a file beyond the eighth,\n" +
+			"and a symbolic link's target beyond 256 bytes. Every inode counts as one file.\n\n" +
 			"Existing files are counted online. That continues in the background if you interrupt the command.",
 		Example: "  hawser quota set /main/projects --size 10GiB --soft-size 8GiB --files 100000\n" +
 			"  hawser quota set /main/home --each-child --existing --size 50GiB\n" +

@@ -18,7 +18,10 @@ import (
 func remoteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remote", Short: "Connect the cluster to S3 buckets",
-		Long:    "A remote is an S3 bucket, or a prefix in one, with its endpoint and credentials. Imports, the cold\ntier and backups use remotes.",
+		Long: "A remote is an S3 bucket, or a prefix in one, with its endpoint and credentials. Imports, the cold\ntier and backups use remotes.\n\n" +
+			"Hawser contacts only that endpoint, or the bucket's subdomain of it, and a proxy or token service that you\n" +
+			"name. A node never falls back to other credentials. Pruned backups stay in a versioned bucket until it expires\n" +
+			"old versions. The cold tier deletes an object when no file or snapshot uses any of it.",
 		Example: "  hawser remote list\n  hawser remote check lake",
 	}
 	cmd.AddCommand(remoteAdd(), remoteSet(), remoteList(), remoteCheck(), remoteRemove())

@@ -22,7 +22,10 @@ func rmCommand() *cobra.Command {
 		Long: "Take PATH and everything below it out of the namespace in one step. `hawser rm undo` can restore\n" +
 			"it until volumes.keep_removed has passed. Until it is freed, it takes space and counts against quotas.\n\n" +
 			"The command ends the seals that users have made within the tree. It refuses a tree that has any other seal,\n" +
-			"or that contains the root of an export or a junction.",
+			"or that contains the root of an export, a junction or the destination of a running job. It also refuses a\n" +
+			"part of a sealed dataset.\n\n" +
+			"Snapshots keep the tree's space for longer, and backups include it until it is freed. A client can still write\n" +
+			"to a file that it has open or opens by a cached name. Those writes survive only if you undo the removal.",
 		Example: "  hawser rm /scratch/run1\n  hawser rm /scratch/run2 --now\n  hawser rm list\n  hawser rm undo /scratch/run1",
 	}
 	cmd.AddCommand(rmList(), rmUndo(), rmFree())
@@ -126,7 +129,8 @@ func rmUndo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "undo PATH", Short: "Restore a removed tree; it replaces nothing", Args: cobra.ExactArgs(1),
 		Long: "Restore a tree that `hawser rm` has removed, or what a migration or a lifecycle rule has deleted at and below PATH.\n" +
-			"The latter takes many steps, so repeat the command if it is interrupted.",
+			"The latter takes many steps, so repeat the command if it is interrupted.\n" +
+			"If an entry cannot go back, the command restores the others, names it and exits 1. An undo may exceed a quota.",
 		Example: "  hawser rm undo /scratch/run1\n  hawser rm undo /scratch/run1 --to /scratch/run1-old",
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp+" (default: the latest)")

@@ -234,6 +234,10 @@ func writeSchedule(w io.Writer, s api.SnapshotSchedule) {
 func snapshotDiff() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "diff PATH FROM [TO]", Short: "List the paths that changed since a snapshot, or between two", Args: cobra.RangeArgs(2, 3),
+		Long: "List the paths that differ between the snapshot FROM and the live files, or the snapshot TO. A rename appears\n" +
+			"as a removal and an addition. The command reads every directory below PATH, and a comparison with the live\n" +
+			"files that has over 250,000 changes does not show a single moment. A path that is too long to compare is\n" +
+			"listed as skipped, and the command then exits 1.",
 		Example: "  hawser snapshot diff /main monday\n  hawser snapshot diff /main/projects monday tuesday",
 	}
 	junctionsFlag(cmd, alsoInner)

@@ -17,7 +17,9 @@ func snapshotRollback() *cobra.Command {
 		Use: "rollback PATH NAME", Short: "Roll a directory back to a snapshot, in place", Args: cobra.ExactArgs(2),
 		Long: "Make the directory PATH equal to its state in snapshot NAME, which removes or replaces everything newer in it.\n" +
 			"The command shows the changes and asks. It then takes a snapshot of the present state, with which you can undo it.\n" +
-			"Stop the programs that write to PATH first. If the command is interrupted, run it again.",
+			"Stop the programs that write to PATH first. If the command is interrupted, run it again.\n" +
+			"A file that a client changes meanwhile is left alone, and the command fails if it had to replace or remove it.\n" +
+			"In a tree with junctions, each volume gets its own snapshot, so undo each with --junctions=false.",
 		Example: "  hawser snapshot rollback /main/projects monday --dry-run\n  hawser snapshot rollback /main/projects monday",
 	}
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")

@@ -41,7 +41,13 @@ func tokenCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a token and print its secret", Args: cobra.ExactArgs(1),
 		Long: "Create a token and print its secret, which cannot be shown again. The audit log records NAME with\n" +
-			"each change that the token makes. This command works only on a node.",
+			"each change that the token makes. This command works only on a node.\n\n" +
+			"The role tree can delete all data below its paths. Of the paths themselves, it can change only the\n" +
+			"--each-child quota. Its `quota list` and `rm list` show only those paths, and it can neither see nor undo\n" +
+			"automatic deletions, or what was removed from an earlier directory of the same path. Of a file with a hard\n" +
+			"link elsewhere, it can move or remove only the name in its tree.\n" +
+			"The role csi cannot change a quota on its path, but can use up the volume's snapshots.\n" +
+			"The role read-only cannot run `check`, `find`, `audit --files` or `support-bundle`.",
 		Example: "  hawser token create dashboard\n  hawser token create accounts --role tree --path /main/home\n  hawser token create kubernetes --role csi --path /main/claims",
 	}
 	cmd.Flags().StringVar((*string)(&req.Role), "role", string(api.RoleReadOnly), "read-only, admin, tree or csi")

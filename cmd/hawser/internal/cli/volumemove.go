@@ -23,6 +23,10 @@ func volumeMove() *cobra.Command {
 			"The move waits until the Linux clients with NFSv4 have unmounted all volumes of the old pool, because\n" +
 			"they could hang or crash. It also waits for the locks that cannot follow. NFSv3 clients must remount.\n" +
 			"With --force, NFSv4.1 and 4.2 clients pause for a moment and follow the volume with their locks, at that risk.\n\n" +
+			"A lock that is only held does no harm, but a program that requests or waits for one can crash its client. To\n" +
+			"protect such calls, mount a volume that stays in the old pool, with the same NFS version and the address that\n" +
+			"/proc/mounts shows as addr=. Keep that mount until the client has followed and its earlier lock calls have\n" +
+			"returned. Those calls try again only every 30 s.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +
 			"command shows its progress.",
 	}

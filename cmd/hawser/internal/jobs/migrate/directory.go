@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -47,6 +48,9 @@ type directory struct {
 	listWalk
 
 	wasDeferred bool // see displace.go
+
+	opens      bool        // its new permissions may admit more users
+	holdsStale atomic.Bool // a copy in or below it is gone from the source, and stays
 
 	guard    sync.Mutex
 	subtree  Totals
@@ -187,6 +191,7 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 		s := d.step(volume.MigrateUpdate)
 		if !empty && !samePermissions(&old.Attr, &d.details.Attr) {
 			s.Attr.Mode, s.Attr.ACL = 0, ""
+			d.opens = !isNarrowing(&old.Attr, &d.details.Attr)
 		}
 		_, err = d.commit(ctx, volume.Migrate{Overwrite: true, Steps: []volume.MigrationStep{s}, Notes: d.missingPlaceNote()})
 	}
@@ -196,8 +201,9 @@ func (d *directory) prepare(ctx context.Context) (err error) {
 }
 
 // finish sets the directory's attributes, which no entry changes any more, and notes a large subtree as finished.
+// A directory stays closed if its new permissions would expose a file that the source has deleted.
 func (d *directory) finish(ctx context.Context) error {
-	if d.dryRun != nil {
+	if d.dryRun != nil || d.opens && d.holdsStale.Load() {
 		return nil
 	}
 	c := volume.Migrate{Overwrite: d.parent == nil} // only the root may have been renamed meanwhile

@@ -30,7 +30,8 @@
 // # Invariants
 //
 // A file gets its name, data and permissions in one command. A directory whose permissions change
-// admits nobody until its entries are up to date (directory.prepare).
+// admits nobody until its entries are up to date (directory.prepare), and those that the source lacks are gone if
+// it would admit more users (directory.finish).
 //
 // An entry is deleted only if the source is the one that was first copied (identity.go), its
 // directory was listed without an error and without that name, and the source then says that the name

@@ -152,6 +152,12 @@ func samePermissions(have, want *cluster.Attr) bool {
 	return have.UID == want.UID && have.GID == want.GID && (same || acl.IsTranslation(have, want))
 }
 
+// isNarrowing reports whether the wanted permissions certainly let no further user read a directory.
+func isNarrowing(have, want *cluster.Attr) bool {
+	const readByOthers = 0o055
+	return have.UID == want.UID && have.GID == want.GID && have.ACL == want.ACL && want.Mode&^have.Mode&readByOthers == 0
+}
+
 // hasDetails reports whether n needs no update. It ignores the access time, which reading changes.
 func hasDetails(v volume.View, n *volume.MigratedInode, d *source.Details) bool {
 	if !samePermissions(&n.Attr, &d.Attr) || n.Mtime != d.Attr.Mtime {

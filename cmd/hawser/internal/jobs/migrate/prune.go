@@ -23,7 +23,7 @@ type listing struct {
 var listingSeed = maphash.MakeSeed()
 
 func (d *directory) notePresent(e *source.Entry) {
-	if !d.Delete && !d.foreign {
+	if !d.Delete && !d.foreign && !d.isOpening() {
 		return
 	}
 	l := &d.present
@@ -31,6 +31,19 @@ func (d *directory) notePresent(e *source.Entry) {
 	if d.parent == nil && !l.hasContent {
 		l.hasContent = !e.Mount && d.isContent(string(e.Name), e.Type)
 	}
+}
+
+// isOpening reports whether the directory or one above it is getting wider permissions.
+func (d *directory) isOpening() bool {
+	return d.opens || d.parent != nil && d.parent.isOpening()
+}
+
+// keepClosed reports an entry that the source has deleted. The directories above the entry keep new users out.
+func (d *directory) keepClosed(ctx context.Context, e volume.Dirent) error {
+	for dir := d; dir != nil; dir = dir.parent {
+		dir.holdsStale.Store(true)
+	}
+	return d.record(ctx, path.Join(d.name, e.Name), Totals{}, errWouldExpose)
 }
 
 // has needs sorted digests.
@@ -60,6 +73,8 @@ func (d *directory) prune(ctx context.Context) error {
 	v, partial := d.Volume.View(), deleter{directory: d}
 	slices.Sort(d.present.digests)
 	strays := d.scope != wholeTree || d.subtree.Outstanding() > 0 || d.backlog.hasDeferred
+	exposes := !d.Delete && d.isOpening()
+	isUnlisted := func(e volume.Dirent) bool { return !d.present.has(e.Name) && d.covers(e) && !d.spares(d.name, e) }
 	for e := range treewalk.Entries(v.ReadDir, d.ino) {
 		if !d.Delete && e.Type == cluster.TypeDirectory && e.Name == asideName(e.Ino) {
 			if err := d.record(ctx, path.Join(d.name, e.Name), Totals{}, errLeftAside); err != nil {
@@ -71,8 +86,13 @@ func (d *directory) prune(ctx context.Context) error {
 			if err := partial.add(ctx, victim{Dirent: e, dir: d.ino, path: path.Join(d.name, e.Name), partial: true}); err != nil {
 				return err
 			}
-		case d.Delete && !d.present.has(e.Name) && d.covers(e) && !d.spares(d.name, e):
+		case d.Delete && isUnlisted(e):
 			d.backlog.unlisted = append(d.backlog.unlisted, e.Name)
+		case exposes && isUnlisted(e) && d.looksOwned(e):
+			strays = true
+			if err := d.keepClosed(ctx, e); err != nil {
+				return err
+			}
 		case d.foreign && (!d.present.has(e.Name) || d.spares(d.name, e)) && d.looksOwned(e):
 			strays = true
 		}

@@ -141,3 +141,24 @@ func TestMoveExposesNothing(t *testing.T) {
 	}
 	s.expectEqual()
 }
+
+// TestOpeningExposesNothing opens a directory after deleting a secret below it. Passes that do not delete must
+// keep the copy closed and say so, but must follow a directory that admits fewer users.
+func TestOpeningExposesNothing(t *testing.T) {
+	s := newSite(t)
+	for _, name := range []string{"opened/sub/secret", "narrowed/old"} {
+		s.write(name, 1)
+	}
+	check(errors.Join(os.Chmod(s.path("opened"), 0o700), os.Chmod(s.path("narrowed"), 0o755)))
+	s.migrate(Options{})
+	check(errors.Join(os.Remove(s.path("opened/sub/secret")), os.Chmod(s.path("opened"), 0o755)))
+	check(errors.Join(os.Remove(s.path("narrowed/old")), os.Chmod(s.path("narrowed"), 0o750)))
+	for range 2 {
+		s.migrate(Options{}, "failed opened/sub/secret")
+		if opened, narrowed := s.copyOf("opened").Mode, s.copyOf("narrowed").Mode; opened != 0 || narrowed != 0o750 {
+			t.Errorf("the copies have the modes %o and %o", opened, narrowed)
+		}
+	}
+	s.migrate(withDelete)
+	s.expectEqual()
+}

@@ -115,6 +115,7 @@ var (
 	errMounted     = &Finding{Skipped, "another file system is mounted there: migrate it separately, or exclude it"}
 	errJunction    = &Finding{Skipped, "the destination is a junction: migrate it separately, and exclude it here"}
 	errChanged     = &Finding{Changed, source.ErrChanged.Error()}
+	errWouldExpose = &Finding{Failed, "the source has deleted it and opened a directory above it, which stays closed here: use --delete, or remove this copy"}
 	errTooDeep     = &Finding{Failed, fmt.Sprintf("it is more than %d directories deep", maxDepth)}
 	errOtherQuota  = &Finding{Lossy, "it is a separate copy, because a hard link cannot cross a directory quota"}
 )

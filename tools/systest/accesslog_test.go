@@ -29,7 +29,7 @@ func TestAgainstNoAccessLog(t *testing.T) {
 	clusters := map[string]*testCluster{}
 	var contenders []contender
 	for _, level := range []string{"none", "changes", "access"} {
-		c := startCluster(t, 3, 0)
+		c := startComparedCluster(t, 3, 0)
 		c.must(1, "export", "set", "/", "*(rw,no_root_squash,insecure,audit="+level+")")
 		clusters[level], contenders = c, append(contenders, contender{level, c.lab.HostAddr(1)})
 	}

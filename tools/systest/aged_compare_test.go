@@ -21,7 +21,7 @@ func TestAgainstFreshCluster(t *testing.T) {
 	}
 	// Packing sees each round as a minute or more. The image does not fit into the cache.
 	settings := withEnv(t, "HAWSER_PACK_AFTER=1s", "HAWSER_PACK_EVERY=500ms", "HAWSER_CACHE_DATA=16MiB", "HAWSER_STORE_SEGMENT_SIZE=16MiB")
-	aged, fresh := startCluster(t, 3, 0, settings), startCluster(t, 3, 0, settings)
+	aged, fresh := startComparedCluster(t, 3, 0, settings), startComparedCluster(t, 3, 0, settings)
 	aged.asConfiguredByDefault()
 	fresh.asConfiguredByDefault()
 	follower := func(c *testCluster) string { return c.lab.HostAddr(c.leader(1)%3 + 1) }

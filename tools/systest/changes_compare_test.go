@@ -17,25 +17,25 @@ const serialCount = 1000
 // with nfs-ganesha on CephFS. It prints ratios and costs, and judges none.
 func TestAgainstCephFSChanges(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1)
+	c := startComparedCluster(t, 3, 1)
 	c.asConfiguredByDefault()
 	ceph := c.addPeerHost()
 	ceph.startCephFS()
 	ours, cephFS := contender{"Hawser", c.lab.HostAddr(c.leader(1)%3 + 1)}, contender{"CephFS", ceph.addr}
 	m := comparison{runs, []contender{ours}, []contender{cephFS}}
-	cpu := map[contender]func(*testing.T) float64{ours: c.cpuSeconds, cephFS: ceph.cpuSeconds}
+	cpu := cpuMeters{ours: c.cpuSeconds, cephFS: ceph.cpuSeconds}
 	here, work := c.workProgram()
 	guest := c.client(1, "1G")
 
 	// serial runs operations of `work serial` in one new mount, and records the servers' CPU time for each.
-	serial := func(t *testing.T, s contender, spent costs, dir string, operations ...string) rates {
+	serial := func(t *testing.T, s contender, dir string, operations ...string) rates {
 		k, r := guest.of(t), rates{}
 		k.run(testtier.Guard, fmt.Sprintf("mount -t nfs -o vers=4.2 %s:/main /mnt/nfs; mkdir -p /mnt/nfs/%s", s.addr, dir))
 		defer k.run(testtier.Guard, "umount /mnt/nfs")
 		for _, op := range operations {
-			before := cpu[s](t)
-			r[op] = decodeJSON[float64](t, k.run(testtier.Guard, fmt.Sprintf("%s serial /mnt/nfs/%s %s %d", work, dir, op, serialCount)))
-			spent.add("ms of the servers' CPU time per "+op, s, (cpu[s](t)-before)*1000/serialCount)
+			cpu.record(t, s, r, op, serialCount, func() float64 {
+				return decodeJSON[float64](t, k.run(testtier.Guard, fmt.Sprintf("%s serial /mnt/nfs/%s %s %d", work, dir, op, serialCount)))
+			})
 		}
 		return r
 	}
@@ -49,9 +49,9 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	t.Run("serial", func(t *testing.T) {
 		spent := costs{}
 		m.run(t, func(s contender) rates {
-			r := serial(t, s, spent, newDir(), "mkdir", "create", "rename", "unlink")
+			r := serial(t, s, newDir(), "mkdir", "create", "rename", "unlink")
 			if s == ours { // no change can take less than a call that commits nothing, plus a bare commit
-				spent.add("ms per statfs", s, 1000/serial(t, s, costs{}, newDir(), "statfs")["statfs"])
+				spent.add("ms per statfs", s, 1000/serial(t, s, newDir(), "statfs")["statfs"])
 				spent.addBareCommits(t, here)
 			}
 			return r
@@ -63,18 +63,15 @@ func TestAgainstCephFSChanges(t *testing.T) {
 	t.Run("durable", func(t *testing.T) {
 		ceph.setEarlyReply(false)
 		defer ceph.setEarlyReply(true)
-		spent := costs{}
-		m.run(t, func(s contender) rates { return serial(t, s, spent, newDir(), "mkdir") })
-		spent.log(t)
+		m.run(t, func(s contender) rates { return serial(t, s, newDir(), "mkdir") })
 	})
 	// The client's caches are cold, but the servers keep theirs.
 	t.Run("read", func(t *testing.T) {
-		dir, spent := newDir(), costs{}
+		dir := newDir()
 		for _, s := range []contender{ours, cephFS} {
-			serial(t, s, costs{}, dir, "mkdir", "create")
+			serial(t, s, dir, "mkdir", "create")
 		}
-		m.run(t, func(s contender) rates { return serial(t, s, spent, dir, "read") })
-		spent.log(t)
+		m.run(t, func(s contender) rates { return serial(t, s, dir, "read") })
 	})
 	t.Run("tree", func(t *testing.T) {
 		k, spent := guest.of(t), costs{}
@@ -86,16 +83,18 @@ func TestAgainstCephFSChanges(t *testing.T) {
 				{"untar", "mkdir " + dir + "; tar -C " + dir + " -xf /tmp/tree.tar"},
 				{"cp -a", "cp -a " + dir + " " + dir + ".copy"},
 			} {
-				seconds, calls := k.timeInFreshMount(s.addr, step.command+"; sync")
-				r["files of "+step.name] = files / seconds
-				spent.add("NFS calls per file of "+step.name, s, calls/files)
+				cpu.record(t, s, r, "files of "+step.name, files, func() float64 {
+					seconds, calls := k.timeInFreshMount(s.addr, step.command+"; sync")
+					spent.add("NFS calls per file of "+step.name, s, calls/files)
+					return files / seconds
+				})
 			}
 			return r
 		})
 		spent.log(t)
 	})
 	t.Run("bench", func(t *testing.T) { m.run(t, c.benchNFS(t, "create,unlink,seq-write")) })
-	t.Run("write", func(t *testing.T) { m.writeWithFsync(guest.of(t)) })
+	t.Run("write", func(t *testing.T) { m.writeWithFsync(guest.of(t), cpu) })
 }
 
 // timeInFreshMount returns how long a command takes in a new mount of /main, and how many NFS calls it makes.

@@ -25,6 +25,7 @@ type testCluster struct {
 	lab   *kclient.Lab
 	dir   string
 	nodes []*testNode
+	token string // admits nodes to a secure cluster
 }
 
 type testNode struct {
@@ -116,9 +117,16 @@ func (c *testCluster) initOpen() {
 func startSecureCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
 	t.Helper()
 	c := startNodes(t, n, clients, nodeConfig, prepare...)
-	c.must(1, "cluster", "init", "--name", t.Name())
-	c.joinAll("--token", c.must(1, "cluster", "token"))
+	c.initSecure("--name", t.Name())
+	c.joinAll()
 	return c
+}
+
+// initSecure creates a secure cluster on node 1.
+func (c *testCluster) initSecure(flags ...string) {
+	c.t.Helper()
+	c.must(1, append([]string{"cluster", "init", "--secure"}, flags...)...)
+	c.token = c.must(1, "cluster", "token", "--ttl", "24h")
 }
 
 // startNodes starts n nodes that belong to no cluster.
@@ -194,9 +202,19 @@ func (c *testCluster) addNode() {
 func (c *testCluster) joinAll(flags ...string) {
 	c.t.Helper()
 	for i := 2; i <= len(c.nodes); i++ {
-		c.must(i, append([]string{"cluster", "join", c.lab.HostAddr(1) + ":7420"}, flags...)...)
+		c.join(i, flags...)
 	}
 	c.waitHealthy(time.Minute)
+}
+
+// join joins node i to node 1.
+func (c *testCluster) join(i int, flags ...string) {
+	c.t.Helper()
+	args := []string{"cluster", "join", c.lab.HostAddr(1) + ":7420"}
+	if c.token != "" {
+		args = append(args, "--token", c.token)
+	}
+	c.must(i, append(args, flags...)...)
 }
 
 // withEnv prepares nodes to run with more environment variables. Unlike t.Setenv, it

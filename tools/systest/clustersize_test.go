@@ -43,7 +43,7 @@ func TestAgainstClusterSize(t *testing.T) {
 					withEnv(t, "HAWSER_NODE_ROLES="+roles)(dir)
 				}
 			})
-			c.must(1, "cluster", "init", "--insecure", "--name", "size")
+			c.initCompared("--name", "size")
 			c.grow(1, 3)
 			for i := range 3 {
 				c.must(1, "volume", "create", fmt.Sprint("v", i))
@@ -61,7 +61,7 @@ func TestAgainstClusterSize(t *testing.T) {
 // grow joins the nodes after from, up to n, and waits until the groups have settled.
 func (c *testCluster) grow(from, n int) {
 	for i := from + 1; i <= n; i++ {
-		c.must(i, "cluster", "join", c.lab.HostAddr(1)+":7420")
+		c.join(i)
 	}
 	c.wait(testtier.Guard, "the cluster to settle", func() error {
 		s, err := c.status(n)

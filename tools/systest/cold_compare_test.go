@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -29,6 +30,7 @@ type coldRoute int
 const (
 	byOwnClient    coldRoute = iota // through one front-end
 	byKernel                        // through one front-end
+	byPNFS                          // with the kernel, through all nodes if the system has pNFS
 	byLimitedLinks                  // with the project's own client, through all front-ends
 )
 
@@ -41,7 +43,7 @@ type coldJob struct {
 	shuffled          bool
 }
 
-// Each job has its own files, so that no job warms the data of the next. The warm-ups are not
+// The jobs with pNFS come last. Each job has its own files, so that no job warms the data of the next. The warm-ups are not
 // measured. They let new processes connect to each other and allocate their buffers.
 var (
 	coldWarmUps = []coldJob{
@@ -58,6 +60,8 @@ var (
 		{name: "MiB of a checkpoint, 64 threads", dir: coldCopiesDir + "/threads", dirs: 64, files: 1, size: 12 << 20},
 		{name: "MiB of a checkpoint, limited links", dir: coldCopiesDir + "/links", route: byLimitedLinks, dirs: 64, files: 1, size: 4 << 20},
 		{name: "MiB of a checkpoint, limited links, 4+2", dir: coldCodedDir + "/links", route: byLimitedLinks, dirs: 64, files: 1, size: 4 << 20},
+		{name: "MiB of a model, pNFS", dir: "model-pnfs", route: byPNFS, dirs: 2, files: 1, size: 512 << 20, readers: 1},
+		{name: "MiB of a checkpoint, pNFS", dir: coldCopiesDir + "/pnfs", route: byPNFS, dirs: 4, files: 1, size: 128 << 20},
 	}
 )
 
@@ -168,7 +172,8 @@ type coldBench struct {
 	began   time.Time
 	jobs    []coldJob
 	systems map[contender]coldSystem
-	turn    int // from 1
+	turn    int  // from 1
+	layouts bool // the running system offers pNFS
 	spent   costs
 }
 
@@ -246,19 +251,29 @@ func (b *coldBench) timeWork(args string) float64 {
 }
 
 // timeWork runs the work program in a new mount with 4 MiB of read-ahead, and returns the seconds that it prints.
-func (k *client) timeWork(addr, args string) float64 {
+// The mount must use pNFS if layouts is set, and must not otherwise.
+func (k *client) timeWork(addr, args string, layouts bool) float64 {
 	k.t.Helper()
 	_, work := k.c.workProgram()
 	const readAhead = "echo 4096 >/sys/class/bdi/$(mountpoint -d /mnt/nfs)/read_ahead_kb; "
-	return decodeJSON[float64](k.t, k.inFreshMount(addr, "vers=4.2", readAhead+work+" "+args))
+	const layoutGets = `; awk '$1 == "LAYOUTGET:" { n += $2 } END { print n + 0 }' /proc/self/mountstats`
+	out := k.inFreshMount(addr, "vers=4.2", readAhead+work+" "+args+layoutGets)
+	var seconds, calls float64
+	if _, err := fmt.Sscan(out, &seconds, &calls); err != nil {
+		k.t.Fatalf("no figures in %q: %v", out, err)
+	}
+	if (calls > 0) != layouts {
+		k.t.Errorf("%s asked for %.0f layouts, but pNFS is %v", args, calls, layouts)
+	}
+	return seconds
 }
 
 // timeJob runs a job of this turn, and returns its seconds.
 func (b *coldBench) timeJob(job coldJob, frontEnd int) float64 {
 	job = job.inTurn(b.turn)
 	switch job.route {
-	case byKernel:
-		return b.kernel.timeWork(b.lab.HostAddr(frontEnd), job.args("mount", b.turn))
+	case byKernel, byPNFS:
+		return b.kernel.timeWork(b.lab.HostAddr(frontEnd), job.args("mount", b.turn), b.layouts)
 	case byLimitedLinks:
 		var hosts []int
 		for i := 1; i <= coldNodes; i++ {
@@ -290,15 +305,22 @@ func (b *coldBench) runJobs(s contender) rates {
 	}
 	r := rates{}
 	for _, job := range b.jobs {
-		r[job.name] = b.measure(s, job, frontEnd)
+		if job.route == byPNFS && !b.layouts {
+			b.layouts = system.setPNFS(frontEnd, true)
+		}
+		maps.Copy(r, b.measure(s, job, frontEnd))
+	}
+	if b.layouts {
+		system.setPNFS(frontEnd, false)
+		b.layouts = false
 	}
 	b.logf("turn %d, %s stops", b.turn, s.name)
 	system.stop()
 	return r
 }
 
-// measure returns a job's rate, and records its costs. These include the client's mount and unmount.
-func (b *coldBench) measure(s contender, job coldJob, frontEnd int) float64 {
+// measure returns a job's rate and CPU time, and records its costs. These include the client's mount and unmount.
+func (b *coldBench) measure(s contender, job coldJob, frontEnd int) rates {
 	before := usageOf(b.t, b.systems[s])
 	seconds := b.timeJob(job, frontEnd)
 	after := usageOf(b.t, b.systems[s])
@@ -313,13 +335,14 @@ func (b *coldBench) measure(s contender, job coldJob, frontEnd int) float64 {
 		b.t.Errorf("%s on %s: the disks transferred only %.2f bytes per byte", job.name, s.name, diskBytes/job.bytes())
 	}
 	rate := job.units() / seconds
+	serverCPU := (after.serverCPU - before.serverCPU) * 1000 / job.units()
 	line := fmt.Sprintf("turn %d, %s, %s: %.0f/s for %.1f s", b.turn, s.name, job.name, rate, seconds)
 	b.spent.add(job.name+": per second", s, rate)
 	for _, cost := range []struct {
 		unit  string
 		value float64
 	}{
-		{"servers' CPU ms each", (after.serverCPU - before.serverCPU) * 1000 / job.units()},
+		{"servers' CPU ms each", serverCPU},
 		{"disks' CPU ms each", (after.disks.cpuSeconds - before.disks.cpuSeconds) * 1000 / job.units()},
 		{"machine's CPU ms each", (after.machineCPU - before.machineCPU) * 1000 / job.units()},
 		{"disk requests each", diskRequests / job.units()},
@@ -330,7 +353,7 @@ func (b *coldBench) measure(s contender, job coldJob, frontEnd int) float64 {
 		line += fmt.Sprintf("; %.2f %s", cost.value, cost.unit)
 	}
 	b.logf("%s", line)
-	return rate
+	return rates{job.name: rate, job.name + cpuSuffix: serverCPU}
 }
 
 // verifyCheckpoints reads the checkpoints of all turns from a system with empty caches.

@@ -30,6 +30,8 @@ type coldSystem interface {
 	evict()
 	// tune prepares the empty directories coldCopiesDir and coldCodedDir, and the datasets in some other directories.
 	tune(datasets []string)
+	// setPNFS turns pNFS on or off for later mounts of a front-end, and reports whether the system has pNFS.
+	setPNFS(frontEnd int, on bool) (supported bool)
 	// processes returns the running processes. The first coldNodes of them are on different hosts.
 	processes() []*exec.Cmd
 	disks() []slowDisk
@@ -77,8 +79,8 @@ func newColdHawser(t *testing.T, lab *kclient.Lab, binary string) *coldHawser {
 		runHere(t, "ln", "-s", binary, filepath.Join(dir, "hawser"))
 		unused = unused[1:]
 	})
-	h.c.must(1, "cluster", "init", "--secure", "--name", t.Name())
-	h.c.joinAll("--token", h.c.must(1, "cluster", "token"))
+	h.c.initSecure("--name", t.Name())
+	h.c.joinAll()
 	h.c.must(1, "export", "add", "/main", "*(rw,no_root_squash)")
 	return h
 }
@@ -89,6 +91,25 @@ func (h *coldHawser) tune(datasets []string) {
 	}
 	h.c.must(1, "class", "set", "/main/"+coldCopiesDir, "consistency=relaxed")
 	h.c.must(1, "class", "set", "/main/"+coldCodedDir, "consistency=relaxed", "ec=4+2")
+}
+
+// setPNFS also adds or removes the floating addresses, which are the data servers.
+func (h *coldHawser) setPNFS(frontEnd int, on bool) (supported bool) {
+	rule := "*(rw,no_root_squash)"
+	if on {
+		rule = "*(rw,no_root_squash,pnfs)"
+	}
+	h.c.must(frontEnd, "export", "set", "/main", rule)
+	for _, n := range h.c.nodes {
+		if on {
+			h.c.must(frontEnd, "address", "add", floating(n.i)+"/24", "--home", fmt.Sprint("n", n.i))
+			h.c.server(floating(n.i))
+		} else {
+			h.c.must(frontEnd, "address", "remove", floating(n.i))
+		}
+	}
+	h.c.waitHealthy(testtier.Guard)
+	return true
 }
 
 // start returns a follower. That is never node 1, which has written the datasets and so has a copy of all their data.
@@ -184,6 +205,8 @@ with cephfs.LibCephFS(conffile="ceph.conf") as fs:
     fs.setxattr(sys.argv[1], "ceph.dir.layout.pool", b"coded", 0)
 `, "/"+coldCodedDir)
 }
+
+func (c *coldCeph) setPNFS(int, bool) (supported bool) { return false }
 
 func (c *coldCeph) start() (frontEnd int) {
 	c.startOSDs()

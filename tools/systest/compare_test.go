@@ -23,7 +23,7 @@ const compareFiles = 50_000
 // checks the counts and only prints the times.
 func TestAgainstGanesha(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1)
+	c := startComparedCluster(t, 3, 1)
 	c.asConfiguredByDefault()
 	here, _ := c.workProgram()
 	tree := goroot(t)
@@ -126,6 +126,31 @@ func compareRuns(t *testing.T) int {
 		t.Fatalf("HAWSER_COMPARE_RUNS=%s: want a number of runs", text)
 	}
 	return runs
+}
+
+// labRule admits every host of a lab.
+const labRule = "*(rw,no_root_squash,insecure)"
+
+// startComparedCluster starts a cluster for a comparison. It is secure, as a new cluster is by default.
+func startComparedCluster(t *testing.T, n, clients int, prepare ...func(directory string)) *testCluster {
+	t.Helper()
+	return startComparedClusterOf(t, n, clients, nodeConfig, prepare...)
+}
+
+// startComparedClusterOf starts a secure cluster with a given configuration, and exports all its volumes.
+func startComparedClusterOf(t *testing.T, n, clients int, config string, prepare ...func(directory string)) *testCluster {
+	t.Helper()
+	c := startNodes(t, n, clients, config, prepare...)
+	c.initCompared("--name", t.Name())
+	c.joinAll()
+	return c
+}
+
+// initCompared creates a secure cluster on node 1, and exports all its volumes.
+func (c *testCluster) initCompared(flags ...string) {
+	c.t.Helper()
+	c.initSecure(flags...)
+	c.must(1, "export", "add", "/", labRule)
 }
 
 // A figure holds the measurements of one server.

@@ -10,7 +10,7 @@ import (
 // with nfs-ganesha on CephFS. It prints ratios and judges none.
 func TestAgainstCephFSCrowd(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
+	c := startComparedCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
 	c.asConfiguredByDefault()
 	ceph := c.addPeerHost()
 	ceph.startCephFS()

@@ -168,7 +168,7 @@ func TestAgainstPlainBackup(t *testing.T) {
 		t.Fatal("HAWSER_COMPARE_MIB must be a positive number")
 	}
 	dir := t.TempDir()
-	c := startCluster(t, 1, 1, withEnv(t, "HAWSER_BACKUP_DIRECTORIES="+dir))
+	c := startComparedCluster(t, 1, 1, withEnv(t, "HAWSER_BACKUP_DIRECTORIES="+dir))
 	s3 := c.addRemote()
 	c.must(1, "remote", "set", "lake", "--rate", "0")
 	c.addKey("vault")

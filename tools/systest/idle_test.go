@@ -17,7 +17,7 @@ import (
 func TestAgainstOneVolume(t *testing.T) {
 	compareRuns(t)
 	const volumes = 100
-	c := startCluster(t, 3, 0)
+	c := startComparedCluster(t, 3, 0)
 	c.asConfiguredByDefault()
 	c.reportIdleCost(1, 5*time.Second)
 	var took []time.Duration

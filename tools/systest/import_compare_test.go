@@ -26,7 +26,7 @@ import (
 func startImportNode(t *testing.T, clients int, cache string) (*testCluster, testRemote) {
 	config := strings.NewReplacer("listen: {", `listen: {metrics: "%[3]s:9420", `, "data: 128MiB", "data: "+cache, "debug", "info").Replace(nodeConfig)
 	c := startNodes(t, 1, clients, config)
-	c.must(1, "cluster", "init", "--insecure", "--copies", "1")
+	c.initCompared("--copies", "1")
 	c.joinAll()
 	return c, c.addRemote()
 }

@@ -51,7 +51,8 @@ func TestAgainstManyFiles(t *testing.T) {
 	}
 	dir := cmp.Or(os.Getenv("HAWSER_COMPARE_DIR"), t.TempDir())
 	node := startLoopbackNode(t, dir, 1)
-	if _, err := node.Admin("cluster", "init", "--insecure", "--name", "many"); err == nil {
+	if _, err := node.Admin("cluster", "init", "--name", "many"); err == nil {
+		mustAdmin(t, node, "export", "add", "/", labRule)
 		mustAdmin(t, node, "volume", "create", "few")
 	}
 	testtier.Retry(t, "the node to serve", func() error { _, err := node.Healthy(); return err })
@@ -101,8 +102,9 @@ func TestAgainstManyFiles(t *testing.T) {
 	})
 	t.Run("rebuild", func(t *testing.T) {
 		resetPeakMemory(t, node)
+		token := mustAdmin(t, node, "cluster", "token")
 		second, begun := startLoopbackNode(t, t.TempDir(), 2), time.Now()
-		mustAdmin(t, second, "cluster", "join", fmt.Sprintf(manyFilesHost, 1)+":7420")
+		mustAdmin(t, second, "cluster", "join", fmt.Sprintf(manyFilesHost, 1)+":7420", "--token", token)
 		testtier.Retry(t, "the new replica", func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
@@ -162,11 +164,13 @@ func startLoopbackNode(t *testing.T, dir string, i int) *serverproc.Server {
 	return s
 }
 
-func mustAdmin(t *testing.T, s *serverproc.Server, args ...string) {
+func mustAdmin(t *testing.T, s *serverproc.Server, args ...string) string {
 	t.Helper()
-	if _, err := s.Admin(args...); err != nil {
+	out, err := s.Admin(args...)
+	if err != nil {
 		t.Fatal(err)
 	}
+	return out
 }
 
 func resetPeakMemory(t *testing.T, s *serverproc.Server) {

@@ -23,7 +23,7 @@ func startMigrationCluster(t *testing.T, clients int) (c *testCluster, dir strin
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	return startClusterOf(t, 3, clients, nodeConfig+"migrate: {directories: ["+dir+"]}\n"), dir
+	return startComparedClusterOf(t, 3, clients, nodeConfig+"migrate: {directories: ["+dir+"]}\n"), dir
 }
 
 // TestMigrationAsClientsSeeIt migrates a tree with POSIX ACLs, and checks who can use it through two nodes.

@@ -79,7 +79,7 @@ func TestMonitoring(t *testing.T) {
 // ratios and judges none.
 func TestAgainstNoMonitoring(t *testing.T) {
 	runs := compareRuns(t)
-	clusters := map[string]*testCluster{"on": startCluster(t, 3, 0), "off": startCluster(t, 3, 0, withEnv(t, "HAWSER_NFS_ACTIVITY=false"))}
+	clusters := map[string]*testCluster{"on": startComparedCluster(t, 3, 0), "off": startComparedCluster(t, 3, 0, withEnv(t, "HAWSER_NFS_ACTIVITY=false"))}
 	addr := clusters["on"].lab.HostAddr(1) // the same in both labs
 	comparison{runs, []contender{{"on", addr}}, []contender{{"off", addr}}}.run(t, func(s contender) rates {
 		return clusters[s.name].benchNFS(t, "getattr,stat,rand-read,seq-read,seq-write")(s)

@@ -263,7 +263,8 @@ repair: {high_water: 100%%}
 `)
 	p.daemon(hawser, "server")
 	p.c.wait(testtier.Guard, "the single node", func() error {
-		return p.command(context.Background(), hawser, "cluster", "init", "--insecure", "--copies", "1").Run()
+		return p.command(context.Background(), hawser, "cluster", "init", "--copies", "1").Run()
 	})
+	p.run(hawser, "export", "add", "/", labRule)
 	p.waitForNFS()
 }

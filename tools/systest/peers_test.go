@@ -21,7 +21,7 @@ import (
 // leader and the local disk join the first comparison. It prints ratios and judges none.
 func TestAgainstPeers(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
+	c := startComparedCluster(t, 3, 1, withEnv(t, "HAWSER_CACHE_DATA=512MiB")) // the default depends on the machine
 	c.asConfiguredByDefault()
 	ceph, local, single := c.addPeerHost(), c.addPeerHost(), c.addPeerHost()
 	ceph.startCephFS()
@@ -87,7 +87,7 @@ func TestAgainstPeers(t *testing.T) {
 // TestAgainstNFSv4 benchmarks NFSv3 in turns with NFSv4.2, on a node that starts as a follower.
 func TestAgainstNFSv4(t *testing.T) {
 	runs := compareRuns(t)
-	c := startCluster(t, 3, 1)
+	c := startComparedCluster(t, 3, 1)
 	addr, k := c.lab.HostAddr(c.leader(1)%3+1), c.client(1, "1G")
 	train := "/mnt/host" + hawser + " bench train data "
 	k.inFreshMount(addr, "vers=4.2", train+"--prepare --workloads files,shards --files 1000 --shards 8 --shard-size 8MiB")
@@ -113,6 +113,19 @@ type contender struct{ name, addr string }
 // rates are the results of one run, per second, by workload.
 type rates map[string]float64
 
+// cpuSuffix marks an entry of rates that is the servers' CPU time for each unit of a workload, in ms.
+const cpuSuffix = ": CPU"
+
+// cpuMeters has a function for each contender that returns the CPU seconds of its servers so far.
+type cpuMeters map[contender]func(*testing.T) float64
+
+// record runs a workload of count units that returns its rate, and adds that rate and the servers' CPU time to r.
+func (c cpuMeters) record(t *testing.T, s contender, r rates, name string, count float64, run func() float64) {
+	before := c[s](t)
+	r[name] = run()
+	r[name+cpuSuffix] = (c[s](t) - before) * 1000 / count
+}
+
 // A comparison measures servers in turns, so that a drift in the machine's speed affects all of them.
 type comparison struct {
 	runs          int
@@ -135,7 +148,7 @@ type turnRates map[string]map[contender][]float64
 func (m comparison) takeTurn(t *testing.T, results turnRates, measure func(contender) rates) {
 	for _, s := range slices.Concat(m.hawser, m.peers) {
 		for name, rate := range measure(s) {
-			if rate <= 0 {
+			if rate <= 0 && !strings.HasSuffix(name, cpuSuffix) {
 				t.Fatalf("%s on %s: rate %v", name, s.name, rate)
 			}
 			if results[name] == nil {
@@ -152,15 +165,21 @@ func (m comparison) report(t *testing.T, results turnRates) {
 	}
 	w := tabwriter.NewWriter(t.Output(), 0, 0, 2, ' ', 0)
 	for _, name := range slices.Sorted(maps.Keys(results)) {
-		row := results[name]
+		if strings.HasSuffix(name, cpuSuffix) {
+			continue
+		}
+		row, cpu := results[name], results[name+cpuSuffix]
 		for _, h := range m.hawser {
 			fmt.Fprintf(w, "%s\t%s\t%.0f/s", name, h.name, median(row[h]))
+			if cpu != nil {
+				fmt.Fprintf(w, "\t%.2f ms of the servers' CPU each", median(cpu[h]))
+			}
 			for _, p := range m.peers {
-				ratios := make([]float64, len(row[h]))
-				for i := range ratios {
-					ratios[i] = row[h][i] / row[p][i]
-				}
+				ratios := turnRatios(row[h], row[p])
 				fmt.Fprintf(w, "\t%.2f× %s (%.2f to %.2f)", median(ratios), p.name, slices.Min(ratios), slices.Max(ratios))
+				if cpu != nil {
+					fmt.Fprintf(w, "\t%.2f× its CPU", median(turnRatios(cpu[h], cpu[p])))
+				}
 				if h.name == "Hawser" && p.name == "CephFS" {
 					saveRatio(t, name, median(ratios))
 				}
@@ -171,6 +190,15 @@ func (m comparison) report(t *testing.T, results turnRates) {
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// turnRatios divides the figures of each turn.
+func turnRatios(ours, theirs []float64) []float64 {
+	ratios := make([]float64, len(ours))
+	for i := range ratios {
+		ratios[i] = ours[i] / theirs[i]
+	}
+	return ratios
 }
 
 // saveRatio appends a line for tools/chart to the file that HAWSER_COMPARE_RATIOS names, if it is set.
@@ -190,12 +218,16 @@ func saveRatio(t *testing.T, workload string, ratio float64) {
 }
 
 // writeWithFsync compares how fast a kernel client writes one large file.
-func (m comparison) writeWithFsync(k *client) {
+func (m comparison) writeWithFsync(k *client, cpu cpuMeters) {
 	const mib = 256
 	k.run(testtier.Guard, fmt.Sprintf("head -c %dM /dev/urandom >/tmp/input", mib))
 	m.run(k.t, func(s contender) rates {
-		seconds, _ := k.timeInFreshMount(s.addr, "dd if=/tmp/input of=$(mktemp written.XXXXXX) bs=1M conv=fsync status=none")
-		return rates{"MiB written with fsync": mib / seconds}
+		r := rates{}
+		cpu.record(k.t, s, r, "MiB written with fsync", mib, func() float64 {
+			seconds, _ := k.timeInFreshMount(s.addr, "dd if=/tmp/input of=$(mktemp written.XXXXXX) bs=1M conv=fsync status=none")
+			return mib / seconds
+		})
+		return r
 	})
 	// Not earlier: one server's deletes would slow the next one down.
 	for _, s := range slices.Concat(m.hawser[:1], m.peers) {

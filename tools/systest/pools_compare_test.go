@@ -111,7 +111,7 @@ func startPoolNodes(t *testing.T, pools int) *testCluster {
 func (c *pooledCluster) addPool() {
 	joined := poolSize * c.pools
 	if c.pools++; c.pools == 1 {
-		c.must(1, "cluster", "init", "--insecure", "--name", "pools")
+		c.initCompared("--name", "pools")
 		c.grow(1, poolSize)
 		return
 	}

@@ -79,7 +79,7 @@ type shapedLab struct {
 }
 
 func startShapedLab(t *testing.T, nodes, mbit int) shapedLab {
-	c := startClusterOf(t, nodes, 2, scalingConfig)
+	c := startComparedClusterOf(t, nodes, 2, scalingConfig)
 	for i := 1; i <= nodes; i++ {
 		c.must(1, "address", "add", floating(i)+"/24", "--home", fmt.Sprint("n", i))
 		c.server(floating(i))

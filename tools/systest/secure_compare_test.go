@@ -9,8 +9,7 @@ import (
 // nodes, first limited by the CPUs and then by the links. It prints ratios and judges none.
 func TestAgainstOpenCluster(t *testing.T) {
 	runs := compareRuns(t)
-	clusters := map[string]*testCluster{"secure": startSecureCluster(t, 3, 0), "open": startCluster(t, 3, 0)}
-	clusters["secure"].must(1, "export", "add", "/main", "*(rw,no_root_squash)")
+	clusters := map[string]*testCluster{"secure": startComparedCluster(t, 3, 0), "open": startCluster(t, 3, 0)}
 	addr := clusters["open"].lab.HostAddr(1) // the same in both labs
 	compare := func(t *testing.T) {
 		comparison{runs, []contender{{"secure", addr}}, []contender{{"open", addr}}}.run(t, func(s contender) rates {

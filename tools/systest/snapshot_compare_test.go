@@ -19,7 +19,7 @@ const benchSnapshots = 100
 // judges none.
 func TestAgainstNoSnapshots(t *testing.T) {
 	runs := compareRuns(t)
-	with, without := &snapshotTaker{testCluster: startCluster(t, 3, 0)}, &snapshotTaker{testCluster: startCluster(t, 3, 0), control: true}
+	with, without := &snapshotTaker{testCluster: startComparedCluster(t, 3, 0)}, &snapshotTaker{testCluster: startComparedCluster(t, 3, 0), control: true}
 	with.asConfiguredByDefault()
 	without.asConfiguredByDefault()
 	follower := func(c *snapshotTaker) string { return c.lab.HostAddr(c.leader(1)%3 + 1) }

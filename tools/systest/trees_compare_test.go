@@ -36,7 +36,7 @@ func TestAgainstTreeCommands(t *testing.T) {
 	if err != nil || nodesErr != nil || files < unitFiles || nodes < 1 {
 		t.Fatalf("HAWSER_COMPARE_FILES must be at least %d, and HAWSER_COMPARE_NODES at least 1", unitFiles)
 	}
-	c := startCluster(t, nodes, 1)
+	c := startComparedCluster(t, nodes, 1)
 	c.asConfiguredByDefault()
 	units := files / unitFiles
 	files, sample := units*unitFiles, min(units, sampleUnits)*unitFiles

@@ -256,14 +256,14 @@ func (k *client) timeWork(addr, args string, layouts bool) float64 {
 	k.t.Helper()
 	_, work := k.c.workProgram()
 	const readAhead = "echo 4096 >/sys/class/bdi/$(mountpoint -d /mnt/nfs)/read_ahead_kb; "
-	const layoutGets = `; awk '$1 == "LAYOUTGET:" { n += $2 } END { print n + 0 }' /proc/self/mountstats`
-	out := k.inFreshMount(addr, "vers=4.2", readAhead+work+" "+args+layoutGets)
+	const deviceCalls = `; awk '$1 == "GETDEVICEINFO:" { n += $2 } END { print n + 0 }' /proc/self/mountstats`
+	out := k.inFreshMount(addr, "vers=4.2", readAhead+work+" "+args+deviceCalls)
 	var seconds, calls float64
 	if _, err := fmt.Sscan(out, &seconds, &calls); err != nil {
 		k.t.Fatalf("no figures in %q: %v", out, err)
 	}
 	if (calls > 0) != layouts {
-		k.t.Errorf("%s asked for %.0f layouts, but pNFS is %v", args, calls, layouts)
+		k.t.Errorf("%s asked for %.0f pNFS devices, but pNFS is %v", args, calls, layouts)
 	}
 	return seconds
 }

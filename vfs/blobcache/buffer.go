@@ -2,12 +2,15 @@ package blobcache
 
 import "sync"
 
+// maxSmallObject is the size in bytes above which the Go allocator gives an object whole 8 KiB pages.
+const maxSmallObject = 32 << 10
+
 // buffers pools the memory of evicted frames, indexed by size in blocks.
 var buffers [Frame/Block + 1]sync.Pool
 
 // bufferSize returns the memory that a buffer of n bytes occupies.
 func bufferSize(n uint32) uint32 {
-	if n > 32<<10 { // the Go allocator uses whole 8 KiB pages from here on
+	if n > maxSmallObject {
 		return roundUp(n, 8<<10)
 	}
 	return roundUp(n, Block)
@@ -20,7 +23,11 @@ func getBuffer(n uint32) []byte {
 	if b, ok := buffers[size/Block].Get().(*[]byte); ok {
 		return (*b)[:n]
 	}
-	return make([]byte, n, size)
+	b := make([]byte, n, size)
+	if size > maxSmallObject {
+		top.cover(b)
+	}
+	return b
 }
 
 func putBuffer(b []byte) { buffers[cap(b)/Block].Put(&b) }

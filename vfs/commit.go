@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/internal/ioqueue"
 	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/runqueue"
+	"github.com/hawserfs/hawser/vfs/blobcache"
 	"github.com/hawserfs/hawser/vfs/writer"
 )
 
@@ -33,6 +34,7 @@ type committer struct {
 	*env
 	replica  *replica
 	proposer *proposer
+	cache    *blobcache.Cache
 
 	// starts spaces the puts of requests that resume together, as they do after an election.
 	starts runqueue.Gate
@@ -113,7 +115,23 @@ func (cm *committer) commit(writes []*write) error {
 	}
 	// A client expects the transitions to form a chain, and takes one that is repeated for another client's change.
 	first.recordTransition(&res)
+	if cm.cfg.CacheWrites {
+		cm.keep(pieces)
+	}
 	return nil
+}
+
+// keep offers large committed pieces to the cache, because a downloaded or converted file is often read next.
+//
+// A read finds a cached piece only through an extent that names its blob, and no other bytes ever get that id.
+// So the piece is served no longer than its stored copies would be, whichever node replaces or frees it.
+func (cm *committer) keep(pieces []piece) {
+	for i := range pieces {
+		p := &pieces[i]
+		if p.len >= blobcache.Frame {
+			cm.cache.KeepWritten(cm.cacheKey(p.placed.Blob), uint32(p.len), p.data)
+		}
+	}
 }
 
 // stillWanted fails if the request of a write has ended. Its client may have sent newer data elsewhere.

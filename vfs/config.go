@@ -135,6 +135,8 @@ type Config struct {
 	CacheBytes int64          // blob cache; 0: 256 MiB
 	DiskCache  blobcache.Tier // below the blob cache; nil: none
 	ReadAhead  int64          // bytes read ahead of a sequential reader; 0: 8 MiB, below 0: none
+	// CacheWrites lets the blob cache keep what has just been written. Otherwise every first read asks a store.
+	CacheWrites bool
 
 	MaxTouched int // files whose access times one round commits; 0: 1<<20
 

@@ -74,7 +74,7 @@ func newMount(s *System, v Mount) *mount {
 		Group: v.Group, Node: s.cfg.Node, Nonce: s.cfg.Nonce, Now: s.cfg.Now, Logger: s.cfg.Logger, Base: base,
 	})}
 
-	m.committer = &committer{env: e, replica: m.replica, proposer: m.proposer}
+	m.committer = &committer{env: e, replica: m.replica, proposer: m.proposer, cache: s.cache}
 	m.joiner = &joiner{env: e, committer: m.committer}
 	m.recentWrites = &recentWrites{env: e}
 	m.admission = &admission{env: e, replica: m.replica, quotaLog: m.quotaLog, space: m.space, gaps: &gapWaiter{env: e}}
@@ -165,6 +165,8 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.changed(e.Ino)
 		case volume.EventGrown:
 			m.recentWrites.noteGrowth(e.Ino)
+		case volume.EventFreed:
+			m.loader.cache.Drop(m.cacheKey(e.Blob), e.Len)
 		case volume.EventDelegated:
 			m.notifier.delegation(m.notifier.grants, e.Ino)
 		case volume.EventRecall:

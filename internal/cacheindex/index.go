@@ -47,6 +47,9 @@ type Entry[V any] struct {
 // Cached reports whether the entry is in an index.
 func (e *Entry[V]) Cached() bool { return e.next != nil }
 
+// neverRead reports whether the entry was added without a reader, and has had none since.
+func (e *Entry[V]) neverRead() bool { return e.home == guessed || e.home == written }
+
 // frameKey has no padding, so a map hashes it in one step.
 type frameKey struct{ blob, groupAndFrame uint64 }
 
@@ -101,7 +104,7 @@ func firstFrom[V any](list []*Entry[V], off uint32) int {
 	return sort.Search(len(list), func(i int) bool { return list[i].Off >= off })
 }
 
-// Add inserts e after Admit, AdmitGuess or Favor, and removes the entries that e contains.
+// Add inserts e after Admit, AdmitGuess, AdmitWritten or Favor, and removes the entries that e contains.
 // No entry may contain e. Call Trim afterwards.
 func (x *Index[V]) Add(e *Entry[V]) {
 	k := frameOf(e.Key, e.Off)
@@ -115,6 +118,14 @@ func (x *Index[V]) Add(e *Entry[V]) {
 	x.count++
 	e.unread, e.usedAt = e.Len(), x.age()
 	x.enqueue(e, e.home)
+}
+
+// RemoveFrame removes all entries of the frame at off, including pinned ones.
+func (x *Index[V]) RemoveFrame(k Key, off uint32) {
+	frame := frameOf(k, off)
+	for list := x.frames[frame]; len(list) > 0; list = x.frames[frame] {
+		x.Remove(list[len(list)-1])
+	}
 }
 
 // Remove takes e out of the index, if it is there.

@@ -11,6 +11,10 @@ const (
 	startShare = 8
 	// idleAfter is how long an entry counts as being read after its latest use, in seconds.
 	idleAfter = 10 * 60
+	// writtenHold is how long newer writes leave a written entry alone, in seconds.
+	writtenHold = 10
+	// maxWritten bounds the cost of the written entries, in bytes.
+	maxWritten = 32 << 20
 	// The cached data counts as stale once there are over hitWeight repeated misses per hit.
 	hitWeight = 8
 )
@@ -45,6 +49,9 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 		since = past.last
 	}
 	for x.used+e.Cost > x.limit {
+		if x.evictWritten() {
+			continue
+		}
 		if guess := x.oldest(guessed); guess != nil && past.last != 0 {
 			x.evict(guess)
 			continue
@@ -74,8 +81,11 @@ func (x *Index[V]) AdmitGuess(e *Entry[V]) bool {
 		}
 	}
 	for !x.guessesFit(e.Cost) || x.used+e.Cost > x.limit {
+		if x.evictWritten() {
+			continue
+		}
 		victim := x.oldest(guessed)
-		if idle := x.idleEntry(); idle != nil && x.guessesFit(e.Cost) {
+		if idle := x.idleEntry(guessed, rejected, once, reused); idle != nil && x.guessesFit(e.Cost) {
 			victim = idle
 		}
 		if victim == nil {
@@ -87,9 +97,47 @@ func (x *Index[V]) AdmitGuess(e *Entry[V]) bool {
 	return true
 }
 
+// AdmitWritten makes room for e, which has just been written, and reports whether e may be added. Written entries
+// count as guesses, but are evicted before all others. Their first read makes them ordinary entries.
+//
+// A checkpoint must not displace a dataset, however long its epochs take. So e takes free space, or replaces
+// idle entries that were never reread, or earlier writes. A fast stream of writes pays for copying only a small
+// part of itself: at most maxWritten in each writtenHold.
+func (x *Index[V]) AdmitWritten(e *Entry[V]) bool {
+	if len(x.frames[frameOf(e.Key, e.Off)]) > 0 {
+		return false // a reader was faster
+	}
+	x.lapseReservations()
+	withinBudget := func() bool { return x.guessesFit(e.Cost) && x.queues[written].cost+e.Cost <= maxWritten }
+	for !withinBudget() || x.used+e.Cost > x.limit {
+		victim := x.oldest(written)
+		if victim != nil && x.age()-victim.usedAt < writtenHold {
+			victim = nil
+		}
+		if victim == nil && withinBudget() {
+			victim = x.idleEntry(guessed, rejected, once)
+		}
+		if victim == nil {
+			return false
+		}
+		x.evict(victim)
+	}
+	e.home = written
+	return true
+}
+
+// evictWritten evicts the oldest written entry, and reports whether there was one.
+func (x *Index[V]) evictWritten() bool {
+	e := x.oldest(written)
+	if e != nil {
+		x.evict(e)
+	}
+	return e != nil
+}
+
 // guessesFit reports whether the guesses, with a further cost, are within their budget.
 func (x *Index[V]) guessesFit(cost int64) bool {
-	cost += x.queues[guessed].cost
+	cost += x.queues[guessed].cost + x.queues[written].cost
 	return cost <= x.limit/guessedShare && x.CanReserve(cost)
 }
 
@@ -98,9 +146,9 @@ func (x *Index[V]) age() uint32 { return uint32(time.Since(x.created) / time.Sec
 
 func (x *Index[V]) idle(e *Entry[V]) bool { return x.age()-e.usedAt >= idleAfter }
 
-// idleEntry returns the least valuable of the idle entries, or nil.
-func (x *Index[V]) idleEntry() *Entry[V] {
-	for _, id := range [...]queueID{guessed, rejected, once, reused} {
+// idleEntry returns an idle entry from the first of some queues that has one, or nil.
+func (x *Index[V]) idleEntry(queues ...queueID) *Entry[V] {
+	for _, id := range queues {
 		if e := x.oldest(id); e != nil && x.idle(e) {
 			return e
 		}
@@ -135,7 +183,7 @@ func (x *Index[V]) Demote(e *Entry[V]) {
 func (x *Index[V]) Read(e *Entry[V], n uint32) {
 	x.clock++
 	e.uses.last, e.usedAt = x.clock, x.age()
-	if e.home == guessed {
+	if e.neverRead() {
 		e.home = once
 	}
 	if n > e.unread {
@@ -193,6 +241,9 @@ func (x *Index[V]) Trim() {
 func (x *Index[V]) EvictOne() bool {
 	x.expirePins()
 	x.lapseReservations()
+	if x.evictWritten() {
+		return true
+	}
 	if e := x.oldest(guessed); e != nil && (x.idle(e) || !x.guessesFit(0)) {
 		x.evict(e)
 		return true
@@ -223,7 +274,7 @@ func (x *Index[V]) lapseReservations() {
 }
 
 func (x *Index[V]) evict(e *Entry[V]) {
-	if e.home != guessed { // a guess has no reads to remember
+	if !e.neverRead() {
 		x.Skip(e)
 	}
 	x.Remove(e)

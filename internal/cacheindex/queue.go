@@ -8,6 +8,7 @@ const (
 	reused                  // read repeatedly, or preloaded
 	reserved                // loaded ahead of a reader
 	guessed                 // loaded for a reader who may never come
+	written                 // written through this node, and not read yet
 	pinned
 	numQueues
 )

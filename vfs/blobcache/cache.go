@@ -90,6 +90,16 @@ func (c *Cache) Resize(limit int64) {
 	}
 }
 
+// Drop frees the memory of a blob of size bytes that nobody will read again. Acquired parts stay valid.
+func (c *Cache) Drop(k Key, size uint32) {
+	for off := uint32(0); off < size; off += Frame {
+		s := c.shard(k, off)
+		s.mu.Lock()
+		s.index.RemoveFrame(cacheindex.Key(k), off)
+		s.mu.Unlock()
+	}
+}
+
 func (c *Cache) shard(k Key, off uint32) *shard {
 	// Blob ids are consecutive, so mix all their bits with the SplitMix64 finalizer.
 	h := uint64(k.Blob) + uint64(k.Group)<<48 + uint64(off/Frame)*0x9e3779b97f4a7c15

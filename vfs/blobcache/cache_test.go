@@ -5,6 +5,9 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -185,5 +188,82 @@ func TestResize(t *testing.T) {
 	c.Resize(16 << 20)
 	if u := pin(12); u.Pinned < 12*Frame {
 		t.Errorf("after growing: %+v", u)
+	}
+}
+
+// TestDropSparesBuffersInUse drops a blob while a reader holds one frame and a hung disk holds another.
+// Other blobs then take all free buffers, and must get neither of those.
+func TestDropSparesBuffersInUse(t *testing.T) {
+	c, k := New(256<<20, nil), Key{1, 1}
+	want := content(k)
+	load := func(_ context.Context, dst []byte, off uint32) error {
+		copy(dst, want[off:])
+		return nil
+	}
+	holding, resume := make(chan struct{}), make(chan struct{})
+	hung := func(ctx context.Context, dst []byte, off uint32) error {
+		close(holding)
+		<-resume
+		return load(ctx, dst, off)
+	}
+	var loads sync.WaitGroup
+	held := c.Acquire(nil, k, size, 0, Frame, false, load, inline)[0]
+	defer held.Ref().Release()
+	c.Prefetch(k, size, Frame, Frame, false, hung, func(f func()) { loads.Go(f) })
+	<-holding
+
+	c.Drop(k, size)
+	if u, _ := c.Usage(); u.Bytes != 0 {
+		t.Errorf("%d bytes are cached after the drop", u.Bytes)
+	}
+	others := []Key{{1, 2}, {1, 3}}
+	for _, other := range others {
+		data := content(other)
+		c.KeepWritten(other, size, [][]byte{data[:5], data[5 : Frame+7], data[Frame+7:]})
+		clear(data)
+	}
+	close(resume)
+	loads.Wait()
+
+	got, err := held.Wait(t.Context())
+	if err != nil || !bytes.Equal(got, want[:Frame]) {
+		t.Errorf("the reader's frame has changed: %v", err)
+	}
+	for _, other := range others {
+		got, err := read(c, other, 0, size, false, noLoad)
+		if err != nil || !bytes.Equal(got, content(other)) {
+			t.Errorf("blob %d has wrong bytes: %v", other.Blob, err)
+		}
+	}
+}
+
+// TestWriteLeavesReadersFrame offers a written blob of which a reader has already loaded a part.
+func TestWriteLeavesReadersFrame(t *testing.T) {
+	c, k := New(64<<20, nil), Key{1, 1}
+	if err := c.Warm(t.Context(), k, 0, Frame, Keep{PinUntil: time.Now().Add(time.Hour)}, noLoad); err != nil {
+		t.Fatal(err)
+	}
+	c.KeepWritten(k, size, [][]byte{content(k)})
+	if u, _ := c.Usage(); u.Pinned < Frame || !c.Contains(k, 0, size) {
+		t.Errorf("the pin or a part of the blob is missing: %+v", u)
+	}
+}
+
+// TestHugePagesLeaveNoAdvice grows a cache. Lasting advice would let the kernel refill memory that the runtime has released.
+func TestHugePagesLeaveNoAdvice(t *testing.T) {
+	c := New(64<<20, nil)
+	dataset{group: 1, files: 32, perBlob: 1, fileSize: Frame}.epoch(c, 0)
+	if grown := top.end.Load() != 0; grown != hugePagesOnRequest() {
+		t.Errorf("huge pages were requested: %v", grown)
+	}
+	mappings, err := os.ReadFile("/proc/self/smaps")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(mappings)) {
+		flags := strings.Fields(line)
+		if flags[0] == "VmFlags:" && slices.Contains(flags, "hg") && hugePagesOnRequest() {
+			t.Errorf("a mapping still asks for huge pages: %s", line)
+		}
 	}
 }

@@ -303,3 +303,86 @@ func TestGuessKeepsPackedFiles(t *testing.T) {
 		t.Errorf("got a hit rate of %.2f, want 1", got)
 	}
 }
+
+// write offers the files of a dataset with one file in each blob as written, and returns how many of them are cached.
+func (d dataset) write(c *Cache) int {
+	data := [][]byte{make([]byte, d.fileSize)}
+	for file := range d.files {
+		c.KeepWritten(Key{d.group, cluster.BlobID(file)}, d.fileSize, data)
+	}
+	return d.cached(c)
+}
+
+// TestCheckpointKeepsDataset writes a checkpoint that is larger than the cache, between two epochs.
+func TestCheckpointKeepsDataset(t *testing.T) {
+	for _, tc := range []struct {
+		files, epochs, guesses int
+		pause                  time.Duration
+		wantWritten            int
+	}{
+		{wantWritten: 100},
+		{files: 250, epochs: 3, wantWritten: 100},
+		{files: 370, epochs: 1, wantWritten: 30},
+		{files: 400, epochs: 2, pause: time.Hour},
+		{guesses: 70, wantWritten: 30},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, hot, guessed := cacheOfSmallFiles(), smallFiles(1, tc.files), smallFiles(2, tc.guesses)
+			for epoch := range tc.epochs {
+				hot.epoch(c, epoch)
+			}
+			guessed.guess(t, c)
+			time.Sleep(tc.pause)
+			written := smallFiles(3, 1000).write(c)
+			if got, want := [3]int{hot.cached(c), guessed.cached(c), written}, [3]int{tc.files, tc.guesses, tc.wantWritten}; got != want {
+				t.Errorf("%+v: %v files are cached, want %v", tc, got, want)
+			}
+		})
+	}
+}
+
+func TestWrittenDataYields(t *testing.T) {
+	c := cacheOfSmallFiles()
+	smallFiles(1, 100).write(c)
+	if got := smallFiles(2, 100).guess(t, c); got != 100 {
+		t.Errorf("%d guessed files are cached", got)
+	}
+
+	c, hot := cacheOfSmallFiles(), smallFiles(3, 400)
+	smallFiles(1, 100).write(c)
+	hot.epoch(c, 0)
+	if got := hot.cached(c); got != hot.files {
+		t.Errorf("%d files of the first epoch are cached", got)
+	}
+}
+
+// TestWritesReplaceUnreadData fills the cache with a scan, and then writes three times.
+func TestWritesReplaceUnreadData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, first := cacheOfSmallFiles(), smallFiles(2, 100)
+		smallFiles(1, 400).epoch(c, 0)
+		time.Sleep(10 * time.Minute)
+		if got := first.write(c); got != 100 {
+			t.Errorf("%d written files have replaced the scan", got)
+		}
+		if got := smallFiles(3, 100).write(c); got != 0 {
+			t.Errorf("%d written files have replaced those of the same moment", got)
+		}
+		time.Sleep(10 * time.Second)
+		later := smallFiles(4, 100)
+		later.write(c)
+		if got := later.epoch(c, 0); got != 1 || first.cached(c) != 0 {
+			t.Errorf("later writes have a hit rate of %.2f, and %d earlier ones are cached", got, first.cached(c))
+		}
+	})
+}
+
+func TestLargeCacheCopiesLittleOfCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New(0, nil)
+		c.Resize(1 << 30) // one shard
+		if got := (dataset{group: 1, files: 100, perBlob: 1, fileSize: Frame}).write(c); got != 31 {
+			t.Errorf("%d MiB were copied, want 31 and their bookkeeping", got)
+		}
+	})
+}

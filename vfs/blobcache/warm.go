@@ -56,6 +56,35 @@ func (c *Cache) Warm(ctx context.Context, k Key, off, n uint32, keep Keep, load 
 	return err
 }
 
+// KeepWritten copies a new blob of size bytes into memory, as far as cacheindex.Index.AdmitWritten finds room.
+// The blob must be committed, and consist of data, which KeepWritten does not retain.
+func (c *Cache) KeepWritten(k Key, size uint32, data [][]byte) {
+	for off := uint32(0); off < size; off += Frame {
+		f := newFrame(cacheindex.Range{Key: cacheindex.Key(k), Off: off, End: min(size, off+Frame)})
+		s := c.shard(k, off)
+		s.mu.Lock()
+		admitted := s.index.AdmitWritten(f)
+		if admitted {
+			s.index.Add(f)
+		}
+		s.mu.Unlock()
+		if admitted {
+			f.Value.buf = getBuffer(f.Len())
+			gather(f.Value.buf, data, int(off))
+			s.complete(f)
+		}
+	}
+}
+
+// gather fills dst from the concatenation of parts, beginning at off.
+func gather(dst []byte, parts [][]byte, off int) {
+	for _, p := range parts {
+		skipped := min(off, len(p))
+		off -= skipped
+		dst = dst[copy(dst, p[skipped:]):]
+	}
+}
+
 // Unpin makes the frame at off evictable again.
 func (c *Cache) Unpin(ctx context.Context, k Key, off uint32) error {
 	if c.lower != nil {

@@ -103,6 +103,12 @@ func storeBlob(tx *fsm.Tx, b *Blob) {
 	tx.Set(appendBlobKey(s.key[:0], b.ID), s.val)
 }
 
+// EventFreed reports that a blob of Len bytes has lost its last reference, so caches need not keep it.
+type EventFreed struct {
+	Blob cluster.BlobID
+	Len  uint32
+}
+
 // A garbage record says when a blob lost its last reference.
 type garbage struct {
 	Index uint64
@@ -324,6 +330,7 @@ func (l *ledger) settleOld(e *ledgerEntry) cluster.Errno {
 		l.tx.Delete(appendBlobKey(s.key[:0], e.id))
 		scratches.Put(s)
 		dropStored(l.tx, &b)
+		l.tx.Publish(EventFreed{Blob: b.ID, Len: b.Len})
 		unqueue(l.tx, &b)
 		if b.Thin() {
 			deleteThin(l.tx, e.id)

@@ -6,6 +6,7 @@ func (EventChanged) IsEvent()     {}
 func (EventDelegated) IsEvent()   {}
 func (EventJobs) IsEvent()        {}
 func (EventGrown) IsEvent()       {}
+func (EventFreed) IsEvent()       {}
 func (EventMirror) IsEvent()      {}
 func (EventPermissions) IsEvent() {}
 func (EventReapable) IsEvent()    {}

@@ -31,7 +31,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			Blobs: n.data.Placement, Objects: n.objectReader(), Homes: n.homes, Locator: n.data,
 			Remotes: n.remotes, MetadataLoads: n.member.MetadataCache(), Control: n.users,
 			Logger: n.log, Runner: n.runner, Level: n.member.Level, Purges: lifecycle.HasPurgeRule, Parents: n.monitor.Parents,
-			CacheBytes: int64(n.settings.Load().Cache.Data), DiskCache: n.diskTier(), AllDisksSlow: n.host.HardDisks,
+			CacheBytes: int64(n.settings.Load().Cache.Data), CacheWrites: true, DiskCache: n.diskTier(), AllDisksSlow: n.host.HardDisks,
 			MaxInlineBytes: uint64(n.settings.Load().Pack.MaxInline), GapWait: time.Second,
 			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 		},

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,12 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/conf"
 )
 
@@ -54,7 +53,7 @@ func addressAdd() *cobra.Command {
 
 func addressList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the floating addresses", Args: cobra.NoArgs}
-	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]member.IdentityStatus, error) { return c.Addresses(ctx) }, asTable(addressRows))
+	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]member.IdentityStatus, error) { return c.Addresses(ctx) }, asListing(listing.Addresses))
 }
 
 func addressMove() *cobra.Command {
@@ -110,18 +109,6 @@ func warnMounted(w io.Writer, all []member.IdentityStatus, address string) {
 			fmt.Fprintf(w, "warning: %s is still mounted (%s, %s). Those clients lose their locks, and their mounts hang until they are unmounted.\n",
 				addr, english.Plural(i.Clients, "NFSv4 client", ""), english.Plural(i.Connections, "connection", ""))
 		}
-	}
-}
-
-// addressRows writes a table of the floating addresses in list.
-func addressRows(w io.Writer, list []member.IdentityStatus) {
-	poolHeading, pool := poolColumn(list, func(i member.IdentityStatus) string { return i.Pool })
-	fmt.Fprintln(w, "ADDRESS"+poolHeading+"\tGROUP\tNODE\tSTATE\tSINCE\tHOME\tCLIENTS")
-	for _, i := range list {
-		if i.Address == "" {
-			continue
-		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\n", i.Address+pool(i), i.Group, cmp.Or(i.Node, "none"), i.State, humanize.Time(i.Since), i.Home, i.Clients)
 	}
 }
 

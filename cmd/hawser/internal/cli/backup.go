@@ -17,7 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/internal/period"
 )
@@ -393,7 +393,7 @@ func writeBackups(w io.Writer, list api.BackupList) {
 			fmt.Fprintf(t, "%d\t%s\n", b.Number, b.Error)
 			continue
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), backupKind(&b),
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", b.Number, b.Time.Format(time.RFC3339), quoteUnprintable(b.Volume), listing.BackupKind(&b),
 			b.Files, humanize.IBytes(b.Bytes), humanize.IBytes(b.Sent), backupNeed(&b))
 	}
 	t.flush()
@@ -419,25 +419,7 @@ func backupStatus() *cobra.Command {
 		Example: "  hawser backup status",
 	}, shortTimeout, func(ctx context.Context, c *call) ([]api.BackupJob, error) {
 		return c.BackupJobs(ctx, c.optionalArg(0))
-	}, func(w io.Writer, jobs []api.BackupJob) {
-		asTable(backupRows)(w, jobs)
-		for _, j := range jobs {
-			if j.Error != "" || j.Gaps() != nil || j.State == backup.Excluded {
-				fmt.Fprintln(w, describeBackupJob(j))
-			}
-			writeLeftOut(w, j)
-			if j.Missed != "" {
-				fmt.Fprintf(w, "%s job for %s: %s\n", j.Type, j.Location, quoteUnprintable(j.Missed))
-			}
-			if len(j.Omits) > 0 {
-				fmt.Fprintf(w, "the scheduled backups of /%s to %s omit %s\n", j.Volume, j.Location, inner.Names(j.Omits))
-			}
-			if !j.GraceUntil.IsZero() {
-				fmt.Fprintf(w, "%s: ", j.Location)
-				writeGrace(w, j.GraceUntil)
-			}
-		}
-	})
+	}, asListing(listing.Backups))
 }
 
 func backupCancel() *cobra.Command {
@@ -464,7 +446,7 @@ func backupCancel() *cobra.Command {
 	}, func(w io.Writer, jobs []api.BackupJob) {
 		for _, j := range jobs {
 			if j.State == backup.Excluded {
-				fmt.Fprintln(w, describeBackupJob(j))
+				fmt.Fprintln(w, listing.BackupJob(j))
 				continue
 			}
 			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)

@@ -39,7 +39,7 @@ func noteLostSeals(ctx context.Context, c *call, cancelled []api.BackupJob) {
 	var lacking, running []string
 	for _, j := range jobs {
 		switch {
-		case tree.AwaitsJunctions(j):
+		case j.AwaitsJunctions():
 			lacking = append(lacking, j.Volume)
 		case j.Type == backup.TypeRestore && !j.Ended() && !j.Options.Follow:
 			running = append(running, j.Volume)

@@ -1,24 +1,19 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
-	"github.com/hawserfs/hawser/internal/bytename"
-	"github.com/hawserfs/hawser/internal/parse"
-	"github.com/hawserfs/hawser/internal/period"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 const (
@@ -64,7 +59,7 @@ type backupResult struct {
 // backupFailure returns an error if a job that was awaited has not done all its work.
 func backupFailure(j api.BackupJob) error {
 	if j.Waiting || j.Gaps() != nil && !j.Options.Follow {
-		return errors.New(describeBackupJob(j))
+		return errors.New(listing.BackupJob(j))
 	}
 	return nil
 }
@@ -81,112 +76,8 @@ func awaitBackupJob(c *call, j *api.BackupJob) error {
 	}
 	pending := func() bool { return j.Waiting && !j.Ended() && j.Failures < backupPatience }
 	progress := progressLog{w: c.errOut}
-	if err := c.await(pending, func() { progress.show(describeBackupJob(*j)) }, refresh); err != nil {
+	if err := c.await(pending, func() { progress.show(listing.BackupJob(*j)) }, refresh); err != nil {
 		return fmt.Errorf("stopped waiting for the job without cancelling it (see `hawser backup status`): %w", err)
 	}
 	return nil
-}
-
-func backupKind(b *backup.Backup) string {
-	kind := "incremental"
-	if b.Full {
-		kind = "full"
-	}
-	if b.Gaps != nil {
-		kind += ", incomplete"
-	}
-	return kind
-}
-
-func backupProgress(j api.BackupJob) string {
-	switch {
-	case j.State == backup.Excluded:
-		return "-"
-	case j.Volume == backup.WholeCluster:
-		return "the configuration"
-	case j.Type == backup.TypePrune:
-		return fmt.Sprintf("backups deleted: %d, %s freed", j.Backups, humanize.IBytes(j.Bytes))
-	case j.Type == backup.TypeVerify && j.Incomplete > 0:
-		return fmt.Sprintf("backups intact: %d, of which incomplete: %d, %s read", j.Backups, j.Incomplete, humanize.IBytes(j.Bytes))
-	case j.Type == backup.TypeVerify:
-		return fmt.Sprintf("backups intact: %d, %s read", j.Backups, humanize.IBytes(j.Bytes))
-	case j.TotalFiles > 0:
-		return fmt.Sprintf("%s of %s, files: %d of %d", humanize.IBytes(j.Bytes), humanize.IBytes(max(j.Bytes, j.TotalBytes)), j.Files, max(j.Files, j.TotalFiles))
-	}
-	return fmt.Sprintf("%s, files: %d", humanize.IBytes(j.Bytes), j.Files)
-}
-
-// backupSource shows the path of the volume or directory that a job backs up.
-func backupSource(j api.BackupJob) bytename.Path {
-	return bytename.Path("/" + j.Volume + string(j.Directory))
-}
-
-func describeBackupJob(j api.BackupJob) string {
-	switch b := j.Last; {
-	case j.State == backup.Excluded:
-		return fmt.Sprintf("the backups at %s leave out volume %s; `hawser backup create` with --include %[2]s takes it back in", j.Location, j.Volume)
-	case j.Error != "":
-		return fmt.Sprintf("%s job for %s: %s: %s", j.Type, j.Location, j.State, quoteUnprintable(j.Error))
-	case j.Waiting || b == nil:
-		return fmt.Sprintf("%s job for %s: %s (%s)", j.Type, j.Location, j.State, backupProgress(j))
-	case j.Volume == backup.WholeCluster:
-		return strings.TrimSuffix(fmt.Sprintf("backup %d of the cluster's configuration is complete at %s; %s", b.Number, j.Location, backupSettings(j.Options)), "; ")
-	case j.Type == backup.TypeBackup && b.Gaps != nil:
-		return fmt.Sprintf("backup %d of %s at %s is incomplete: %s", b.Number, backupSource(j), j.Location, quoteUnprintable(b.Gaps.String()))
-	case b.Gaps != nil:
-		return fmt.Sprintf("%s has backup %d, but is incomplete: %s; those ranges read as zeros", quoteUnprintable(cmp.Or(j.Target, "/"+j.Volume)), b.Number, quoteUnprintable(b.Gaps.String()))
-	case j.Type == backup.TypeExtract:
-		return fmt.Sprintf("restored %s from backup %d, taken %s (%s)", quoteUnprintable(j.Target), b.Number, b.Time.Format(time.RFC3339), backupProgress(j))
-	case j.Type == backup.TypeBackup:
-		return strings.TrimSuffix(fmt.Sprintf("backup %d of %s is complete at %s (%s, %s sent); %s",
-			b.Number, backupSource(j), j.Location, backupKind(b), humanize.IBytes(b.Sent), backupSettings(j.Options)), "; ")
-	case j.Options.Follow:
-		return fmt.Sprintf("/%s is read-only and follows %s; it has backup %d, taken %s", j.Volume, j.Location, b.Number, b.Time.Format(time.RFC3339))
-	default:
-		return fmt.Sprintf("/%s is writable; it has backup %d, taken %s", j.Volume, b.Number, b.Time.Format(time.RFC3339))
-	}
-}
-
-func backupSettings(o backup.Options) string {
-	var parts []string
-	add := func(set bool, text string) {
-		if set {
-			parts = append(parts, text)
-		}
-	}
-	add(o.Every > 0, fmt.Sprint("every ", parse.FormatDuration(o.Every)))
-	add(o.Keep > 0, fmt.Sprint("keep ", o.Keep))
-	add(o.Within > 0, fmt.Sprint("keep within ", parse.FormatDuration(o.Within)))
-	for _, p := range period.All {
-		add(o.Periods.Of(p) > 0, fmt.Sprintf("keep %d %v", o.Periods.Of(p), p))
-	}
-	add(o.MaxLag > 0, fmt.Sprint("max lag ", o.MaxLag))
-	add(o.Rate > 0, humanize.IBytes(o.Rate)+"/s")
-	add(o.OmitJunctions, "without junctions")
-	add(o.Key != "", "encrypted with key "+o.Key)
-	return strings.Join(parts, ", ")
-}
-
-func backupRows(t io.Writer, jobs []api.BackupJob) {
-	fmt.Fprintln(t, "JOB\tVOLUME\tDEST\tSTATE\tBACKUP\tLAG\tPROGRESS\tSETTINGS")
-	for _, j := range jobs {
-		last, lag := "-", "-"
-		if j.Last != nil {
-			last = fmt.Sprint(j.Last.Number)
-		}
-		if j.Lag > 0 {
-			lag = j.Lag.Round(time.Second).String()
-		}
-		if j.Type == backup.TypeVerify || j.Type == backup.TypePrune {
-			j.Volume = "-"
-		}
-		if j.Directory != nil {
-			j.Volume = backupSource(j).String()
-		}
-		progress := backupProgress(j)
-		if tree.AwaitsJunctions(j) {
-			progress += "; without its lifecycle rules, and the seals above its junctions"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", j.Type, j.Volume, j.Location, j.State, last, lag, progress, backupSettings(j.Options))
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 const alsoInnerBackups = "include the backups of the volumes in junctions"
@@ -46,16 +47,9 @@ func writeJobs(c *call, w io.Writer, jobs []api.BackupJob) {
 		if i > 0 && j.Options.Follow {
 			fmt.Fprintf(w, "notice: the backup omits volume %s, which is a standby of %s\n", j.Volume, j.Location)
 		} else if !waitsForJobs(c) || backupFailure(j) == nil {
-			fmt.Fprintln(w, describeBackupJob(j))
+			fmt.Fprintln(w, listing.BackupJob(j))
 		}
-		writeLeftOut(w, j)
-	}
-}
-
-// writeLeftOut lists the settings that a restore or a promotion has not brought back.
-func writeLeftOut(w io.Writer, j api.BackupJob) {
-	for _, line := range j.LeftOut {
-		fmt.Fprintf(w, "left out of /%s: %s\n", j.Volume, quoteUnprintable(line))
+		writeLines(w, listing.LeftOut(j)...)
 	}
 }
 

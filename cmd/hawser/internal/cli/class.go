@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -105,18 +106,10 @@ func where(disk, unit string) (s string) {
 	return s
 }
 
-// minCopies formats min_copies after a separator, unless it is the default.
-func minCopies(sep string, n uint8) string {
-	if n == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%smin_copies=%d", sep, n)
-}
-
 func writeClass(w io.Writer, c api.Class) {
 	fmt.Fprintf(w, "%s: consistency=%s copies=%d", bytename.Path(c.Path), c.Consistency, c.Copies)
 	if c.MinCopies != nil {
-		fmt.Fprint(w, minCopies(" ", *c.MinCopies))
+		fmt.Fprint(w, listing.MinCopies(" ", *c.MinCopies))
 	}
 	if c.Code != "" {
 		fmt.Fprintf(w, " ec=%s", c.Code)

@@ -21,6 +21,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
 )
 
@@ -134,7 +135,7 @@ func TestOtherText(t *testing.T) {
 	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9})
 	writeSummary(&b, api.CheckSummary{Volumes: 1, Inodes: 2, Blobs: 3, Copies: 9, Problems: 4, Unused: 5, Skipped: []cluster.StoreID{2, 7}})
 	fmt.Fprintln(&b)
-	asTable(addressRows)(&b, sample().Cluster.Identities)
+	asListing(listing.Addresses)(&b, sample().Cluster.Identities)
 	golden(t, "other.txt", b.String())
 }
 

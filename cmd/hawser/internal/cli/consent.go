@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 // maxNamedLosses is how many names a description of deletions lists.
@@ -180,7 +181,6 @@ func listLosses(names []string) string {
 // writeGrace tells until when the deletions of an unconfirmed change are postponed, if they are.
 func writeGrace(w io.Writer, until time.Time) {
 	if !until.IsZero() {
-		fmt.Fprintf(w, "grace period: deletions caused by the last change wait until %s; undo the change to cancel them, or repeat it with --yes to allow them now\n",
-			until.Local().Format(time.DateTime))
+		writeLines(w, listing.Grace(until))
 	}
 }

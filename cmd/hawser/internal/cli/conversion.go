@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -91,7 +92,7 @@ func conversionRows(t io.Writer, list []api.Conversion) {
 			since = *x.Ended
 		}
 		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n",
-			bytename.Path(x.Path), x.Copies, minCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
+			bytename.Path(x.Path), x.Copies, listing.MinCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
 			x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes), x.Kept, x.Errors)
 	}
 }

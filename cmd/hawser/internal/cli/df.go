@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
-	"github.com/hawserfs/hawser/internal/problem"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func dfCommand() *cobra.Command {
@@ -57,7 +57,7 @@ type classSpace struct {
 }
 
 func spaceOf(st api.Status) clusterSpace {
-	s := clusterSpace{Classes: []classSpace{}}
+	s := clusterSpace{Classes: []classSpace{}, Warnings: listing.SpaceWarnings(st)}
 	for _, d := range st.Cluster.Stores {
 		s.Disks.Count++
 		s.Disks.Total += d.Capacity
@@ -74,17 +74,6 @@ func spaceOf(st api.Status) clusterSpace {
 			row.Volumes = append(row.Volumes, v.Name)
 		}
 		s.Classes = append(s.Classes, row)
-	}
-	if st.Leaderless() {
-		s.Warnings = append(s.Warnings, "this node has no quorum, so these are the last known figures")
-	}
-	if s.Disks.Up < s.Disks.Count {
-		s.Warnings = append(s.Warnings, "some disks are not up, so the first table's USED and FREE omit them, and USABLE estimates their space: see `hawser disk list`")
-	}
-	for _, p := range st.Cluster.Details {
-		if p.Kind == problem.VolumesUnknown {
-			s.Warnings = append(s.Warnings, p.Text)
-		}
 	}
 	return s
 }

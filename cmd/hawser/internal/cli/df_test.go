@@ -34,7 +34,7 @@ func TestDf(t *testing.T) {
 CLASS             TOTAL  USED  USABLE  VOLUMES
 copies=2          300 B  40 B  120 B   2
 copies=3, ec=4+2  -      20 B  -       1
-warning: some disks are not up, so the first table's USED and FREE omit them, and USABLE estimates their space: see ` + "`hawser disk list`\n"
+warning: some disks are not up, so sums of the disks' used and free space omit them, and the space for files is an estimate: see ` + "`hawser disk list`\n"
 	if got, err := df(st); err != nil || got != want {
 		t.Errorf("got %v and\n%s", err, got)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/userdb"
 )
@@ -81,7 +82,7 @@ func printCounters(ctx context.Context, c *call, counters func(context.Context, 
 func printDiskUsage(cmd *cobra.Command, u api.DiskUsage) error {
 	return printResult(cmd, u, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s, files and directories: %d%s%s\n",
-			bytename.Path(u.Path), humanize.IBytes(u.Bytes), u.Files, countingNote(u.Counting), junctionNote(u.OmitsJunctions))
+			bytename.Path(u.Path), humanize.IBytes(u.Bytes), u.Files, listing.CountingNote(u.Counting), junctionNote(u.OmitsJunctions))
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/audit"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
@@ -31,7 +32,7 @@ func eventsCommand() *cobra.Command {
 	var q eventlog.Query
 	cmd.Flags().IntVar(&q.Limit, "limit", api.DefaultEventLimit, fmt.Sprint("events to list, up to ", eventlog.Keep))
 	since := cmd.Flags().String("since", "", "an age such as 2h, or a time such as '2026-01-31 14:00'")
-	kinds := cmd.Flags().StringSlice("kind", nil, "only these kinds: "+nameList(event.Kinds()))
+	kinds := cmd.Flags().StringSlice("kind", nil, "only these kinds: "+listing.Names(event.Kinds()))
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing new events")
 	return withJSON(action(cmd, shortTimeout, func(_ context.Context, c *call) (err error) {
 		if q.Since, err = parseSince(*since, time.Now()); err != nil {
@@ -116,7 +117,7 @@ func (p *eventPrinter) print(page monitor.Events) {
 		fmt.Fprintln(p.out, audit.Printable(p.format(e)))
 	}
 	if !slices.EqualFunc(p.missing, page.Missing, func(a, b monitor.Missing) bool { return a.Node == b.Node }) {
-		writeMissing(p.notes, page.Missing)
+		writeEach(p.notes, "warning:", listing.Missing(page.Missing))
 	}
 	p.missing = page.Missing
 }

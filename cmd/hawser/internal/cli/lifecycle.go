@@ -16,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/apply"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -234,7 +235,7 @@ func lifecycleList() *cobra.Command {
 			if !r.Scanned.IsZero() {
 				state = "last scan: " + humanize.Time(r.Scanned)
 			}
-			fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule)+coveredNote(r.Covered),
+			fmt.Fprintf(w, "%s\n  matched: %d, skipped: %d; in total copied: %d, moved: %d, deleted: %d (%s)\n  %s\n", describeLifecycleRule(r.LifecycleRule)+listing.CoveredNote(r.Covered),
 				r.Entries, r.Skipped, r.Copied, r.Moved, r.Deleted, humanize.IBytes(r.DeletedBytes), quoteUnprintable(cmp.Or(r.Error, r.Activity, state)))
 			if r.Postponed > 0 {
 				fmt.Fprintf(w, "  to delete: %d; ", r.Postponed)

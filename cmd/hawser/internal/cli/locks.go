@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -30,31 +30,7 @@ func locksList() *cobra.Command {
 			"volume, some files are shown by inode number; `find -inum` on a client finds their names.",
 		Example: "  hawser locks list\n  hawser locks list /main/results.db",
 	}
-	return report(cmd, time.Minute, func(ctx context.Context, c *call) (api.LockList, error) { return c.Locks(ctx, c.optionalArg(0)) }, writeLocks)
-}
-
-func writeLocks(w io.Writer, list api.LockList) {
-	if len(list.Locks) == 0 {
-		fmt.Fprintln(w, "no locks")
-		return
-	}
-	t := newTable(w)
-	fmt.Fprintln(t, "CLIENT\tPROTOCOL\tADDRESS\tNAME\tTYPE\tBYTES\tFILE\tLOCK")
-	for _, l := range list.Locks {
-		file, end := l.Path, "end"
-		if file == "" {
-			file = fmt.Sprintf("inode %d in /%s", l.Inode, l.Volume)
-		}
-		if l.Length != 0 {
-			end = strconv.FormatUint(l.Start+l.Length-1, 10)
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%d-%s\t%s\t%s\n",
-			l.Client, l.Protocol, l.Address, quoteUnprintable(l.Name), l.Type, l.Start, end, bytename.Path(file), l.ID)
-	}
-	t.flush()
-	if list.Truncated {
-		fmt.Fprintf(w, "only the first %d locks are shown: specify a file or volume\n", len(list.Locks))
-	}
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) (api.LockList, error) { return c.Locks(ctx, c.optionalArg(0)) }, asListing(listing.Locks))
 }
 
 func locksBreak() *cobra.Command {

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
@@ -19,7 +20,7 @@ func TestMonitorNamesStayText(t *testing.T) {
 	render := func(name string) string {
 		var w strings.Builder
 		writeTop(&w, monitor.Top{Clients: []monitor.TopClient{{Names: []string{name}}}, Files: []monitor.TopFile{{Path: name}}}, 1)
-		writeClients(&w, []monitor.Client{{Names: []string{name}}})
+		writeListing(&w, listing.Clients(monitor.Clients{Clients: []monitor.Client{{Names: []string{name}}}}))
 		page := monitor.Events{Events: []eventlog.Event{{Fields: []eventlog.Field{{Name: "path", Value: name}}}}}
 		(&eventPrinter{out: &w}).print(page)
 		(&eventPrinter{out: &w, json: true}).print(page)

@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func poolCommand() *cobra.Command {
@@ -32,15 +31,7 @@ func poolList() *cobra.Command {
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Pool, error) {
 		st, err := memberStatus(ctx, c)
 		return append([]api.Pool{}, st.Pools...), err // never null in JSON
-	}, func(w io.Writer, list []api.Pool) {
-		asTable(poolRows)(w, list)
-		for _, p := range list {
-			if p.Error != "" {
-				writeEach(w, "problem:", []string{fmt.Sprintf("pool %s does not answer: %s", p.Name, p.Error)})
-			}
-			writeEach(w, "notice:", p.Advice)
-		}
-	})
+	}, asListing(listing.Pools))
 }
 
 func poolSet() *cobra.Command {
@@ -63,22 +54,6 @@ func poolSet() *cobra.Command {
 	}, func(w io.Writer, req api.PoolRequest) {
 		fmt.Fprintf(w, "pool %s: dns=%s\n", req.Name, cmp.Or(req.DNSName, api.NoDNSName))
 	})
-}
-
-func poolRows(t io.Writer, list []api.Pool) {
-	const listed = 4 // volumes
-	fmt.Fprintln(t, "POOL\tNODES UP\tADDRESSES\tFILES\tDATA\tDNS NAME\tVOLUMES")
-	for _, p := range list {
-		files, data := fmt.Sprint(p.Files), humanize.IBytes(p.Bytes)
-		if p.Error != "" {
-			files, data = "?", "?"
-		}
-		volumes := strings.Join(p.Volumes[:min(len(p.Volumes), listed)], ", ")
-		if len(p.Volumes) > listed {
-			volumes += fmt.Sprintf(" and %d more", len(p.Volumes)-listed)
-		}
-		fmt.Fprintf(t, "%s\t%d of %d\t%d\t%s\t%s\t%s\t%s\n", p.Name, p.NodesUp, len(p.Nodes), len(p.Addresses), files, data, cmp.Or(p.DNSName, "-"), cmp.Or(volumes, "-"))
-	}
 }
 
 // poolColumn returns the heading and the cells of a table's column POOL, each with a leading

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/parse"
 )
@@ -122,70 +122,11 @@ func quotaRemove() *cobra.Command {
 		})
 	}, func(w io.Writer, removed perQuota[api.QuotaRequest]) {
 		for _, r := range removed {
-			fmt.Fprintf(w, "removed the %s quota of %s\n", quotaName(r.Kind, r.ID), bytename.Path(r.Path))
+			fmt.Fprintf(w, "removed the %s quota of %s\n", listing.QuotaName(r.Kind, r.ID), bytename.Path(r.Path))
 		}
 	})
 }
 
-func countingNote(counting bool) string {
-	if counting {
-		return " (still counting)"
-	}
-	return ""
-}
-
-func inheritedNote(inherited bool) string {
-	if inherited {
-		return " (default)"
-	}
-	return ""
-}
-
-// graceNote shows the grace period of a default, or when that of a user or group ends.
-func graceNote(q api.Quota) string {
-	switch {
-	case q.Grace != 0:
-		return fmt.Sprintf(" (grace period %s)", parse.FormatDuration(q.Grace))
-	case !q.GraceUntil.IsZero():
-		return fmt.Sprintf(" (grace until %s)", q.GraceUntil.Local().Format(time.DateTime))
-	}
-	return ""
-}
-
-// coveredNote marks a setting of a directory that a junction covers.
-func coveredNote(covered bool) string {
-	if covered {
-		return " (no effect: a junction covers the directory)"
-	}
-	return ""
-}
-
-func quotaName(kind api.QuotaKind, id uint32) string {
-	if kind == api.QuotaUser || kind == api.QuotaGroup {
-		return fmt.Sprint(kind, " ", id)
-	}
-	return string(kind)
-}
-
 func writeSelectedQuotas(w io.Writer, list perQuota[api.Quota]) { writeQuotas(w, list) }
 
-var writeQuotas = asList("no quotas", quotaRows)
-
-func quotaRows(t io.Writer, list []api.Quota) {
-	fmt.Fprintln(t, "PATH\tQUOTA\tSIZE\tSOFT\tHARD\tFILES\tSOFT\tHARD\tSTATE")
-	for _, q := range list {
-		columns := func(format func(uint64) string, used, soft, hard uint64) {
-			for i, n := range []uint64{used, soft, hard} {
-				if i == 0 && !q.Kind.HasUsage() || i > 0 && n == 0 {
-					fmt.Fprint(t, "-\t")
-				} else {
-					fmt.Fprint(t, format(n), "\t")
-				}
-			}
-		}
-		fmt.Fprintf(t, "%s\t%s\t", bytename.Path(q.Path), quotaName(q.Kind, q.ID))
-		columns(humanize.IBytes, q.UsedBytes, q.SoftSize, q.Size)
-		columns(func(n uint64) string { return fmt.Sprint(n) }, q.UsedFiles, q.SoftFiles, q.Files)
-		fmt.Fprintf(t, "%s%s%s%s%s\n", q.State, inheritedNote(q.Inherited), graceNote(q), countingNote(q.Counting), coveredNote(q.Covered))
-	}
-}
+var writeQuotas = asListing(listing.Quotas)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/parse"
 )
 
@@ -95,7 +96,7 @@ func (c *call) eachQuota[T any](f *quotaFlags, send func(context.Context, api.Qu
 			return err
 		})
 		if err != nil && len(requests) > 1 {
-			err = fmt.Errorf("stopped at %s, after %d of %d quotas: %w", quotaName(req.Kind, req.ID), i, len(requests), err)
+			err = fmt.Errorf("stopped at %s, after %d of %d quotas: %w", listing.QuotaName(req.Kind, req.ID), i, len(requests), err)
 		}
 		if err != nil {
 			return nil, err

@@ -8,11 +8,11 @@ import (
 	"io"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func remoteCommand() *cobra.Command {
@@ -95,18 +95,7 @@ func writeRemote(verb string) func(io.Writer, api.Remote) {
 
 func remoteList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the remotes", Args: cobra.NoArgs, Example: "  hawser remote list"}
-	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Remote, error) { return c.Remotes(ctx) }, asTable(remoteRows))
-}
-
-func remoteRows(t io.Writer, list []api.Remote) {
-	fmt.Fprintln(t, "NAME\tLOCATION\tENDPOINT\tJOB RATE\tKEY\tPROBLEM")
-	for _, r := range list {
-		rate := "unlimited"
-		if r.Rate > 0 {
-			rate = humanize.IBytes(r.Rate) + "/s"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", r.Name, quoteUnprintable(r.URL), r.Endpoint, rate, cmp.Or(r.Key, "-"), r.Problem)
-	}
+	return report(cmd, time.Minute, func(ctx context.Context, c *call) ([]api.Remote, error) { return c.Remotes(ctx) }, asListing(listing.Remotes))
 }
 
 func remoteCheck() *cobra.Command {

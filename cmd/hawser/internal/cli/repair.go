@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func repairCommand() *cobra.Command {
@@ -32,13 +32,8 @@ func repairCommand() *cobra.Command {
 }
 
 func writeRepair(w io.Writer, list []api.VolumeRepair) {
-	if slices.ContainsFunc(list, func(v api.VolumeRepair) bool { return v.BalancingPaused }) {
-		fmt.Fprintln(w, balancingPaused)
-	}
+	writeLines(w, listing.RepairNotes(list)...)
 	for _, v := range list {
-		for _, text := range v.Lacking {
-			fmt.Fprintln(w, text)
-		}
 		switch {
 		case v.Error != "":
 			fmt.Fprintf(w, "volume %s: %s\n", v.Volume, v.Error)
@@ -82,8 +77,6 @@ func storeName(id uint32) string {
 	return fmt.Sprint(id)
 }
 
-const balancingPaused = "Balancing is paused until you run `hawser rebalance`."
-
 func rebalanceCommand() *cobra.Command {
 	var req api.RebalanceRequest
 	cmd := &cobra.Command{
@@ -110,7 +103,7 @@ func reportRebalance(cmd *cobra.Command, req *api.RebalanceRequest) *cobra.Comma
 
 func writeMoves(w io.Writer, list []api.VolumeMoves, req api.RebalanceRequest) {
 	if req.Stop {
-		fmt.Fprintln(w, balancingPaused, "Moves in progress will finish.")
+		fmt.Fprintln(w, listing.BalancingPaused, "Moves in progress will finish.")
 		return
 	}
 	n, bytes := 0, uint64(0)

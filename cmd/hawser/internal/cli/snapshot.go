@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/period"
 )
@@ -120,16 +120,8 @@ func writeVolumeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
 	writeSnapshots(w, v)
 	if v.Schedule != (api.SnapshotSchedule{}) {
 		writeSchedule(w, v.Schedule)
-		if len(v.Omits) > 0 {
-			fmt.Fprintln(w, "the scheduled snapshots omit", inner.Names(v.Omits))
-		}
-		writeGrace(w, v.GraceUntil)
 	}
-	for _, r := range v.Restores {
-		if r.Partial != "" {
-			writeRestore(w, r)
-		}
-	}
+	writeLines(w, listing.SnapshotNotes(*v)...)
 }
 
 func writeSnapshots(w io.Writer, v *api.VolumeSnapshots) {
@@ -222,13 +214,7 @@ func noteTreeGrace(ctx context.Context, c *call, t *tree.Tree) {
 }
 
 func writeSchedule(w io.Writer, s api.SnapshotSchedule) {
-	keep := func(n uint16) string {
-		if n == 0 {
-			return "off"
-		}
-		return fmt.Sprint("keeps ", n)
-	}
-	fmt.Fprintf(w, "schedule: hourly %s, daily %s, weekly %s, monthly %s\n", keep(s.Hourly), keep(s.Daily), keep(s.Weekly), keep(s.Monthly))
+	fmt.Fprintln(w, "schedule:", listing.Schedule(s))
 }
 
 func snapshotDiff() *cobra.Command {

@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"strconv"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/tree"
-	"github.com/hawserfs/hawser/internal/bytename"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func snapshotRestore() *cobra.Command {
@@ -82,14 +80,4 @@ func snapshotCancel() *cobra.Command {
 	}, writeRestore)
 }
 
-func writeRestore(w io.Writer, r api.Restore) {
-	fmt.Fprintf(w, "restore %d to %s: %s (%s, files: %d, directories: %d)",
-		r.ID, bytename.Path(r.Path), r.State, humanize.IBytes(r.Bytes), r.Files, r.Dirs)
-	if r.Reason != "" {
-		fmt.Fprint(w, ": ", r.Reason)
-	}
-	if r.Partial != "" && r.State != api.RestoreRunning {
-		fmt.Fprint(w, "; the partial copy is ", bytename.Path(path.Join(path.Dir(r.Path), r.Partial)))
-	}
-	fmt.Fprintln(w)
-}
+func writeRestore(w io.Writer, r api.Restore) { writeLines(w, listing.Restore(r)) }

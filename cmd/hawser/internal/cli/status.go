@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
@@ -49,7 +50,7 @@ func writeStatus(w io.Writer, st api.Status) {
 	}
 	t := newTable(w)
 	if st.Pooled() {
-		poolRows(t, st.Pools)
+		listingRows(t, listing.Pools(st.Pools))
 		fmt.Fprintln(t)
 	}
 	nodeRows(t, c.Nodes)
@@ -70,21 +71,12 @@ func writeStatus(w io.Writer, st api.Status) {
 	poolHeading, pool := poolColumn(c.Volumes, func(v member.VolumeStatus) string { return v.Pool })
 	fmt.Fprintln(t, "\nVOLUME"+poolHeading+"\tCLASS\tFILES\tDATA\tREPLICA SETS\t\t")
 	for _, v := range c.Volumes {
-		class, moving := fmt.Sprintf("%s, copies=%d", v.Consistency, v.Copies)+minCopies(", ", v.MinCopies), ""
-		if v.Code != "" {
-			class += ", ec=" + v.Code
-		}
-		if v.Disk != "" {
-			class += ", disk=" + v.Disk
-		}
-		if v.Unit != "" {
-			class += ", unit=" + v.Unit
-		}
+		moving := ""
 		if v.Sets.Moving > 0 {
 			moving = fmt.Sprintf(", %d being moved: see hawser repair status", v.Sets.Moving)
 		}
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%d healthy, %d degraded, %d lost, %d under-replicated%s\t\t\n",
-			v.Name+pool(v), class, v.Files, humanize.IBytes(v.Bytes), v.Sets.Healthy, v.Sets.Degraded, v.Sets.Lost, v.Sets.Reduced, moving)
+			v.Name+pool(v), listing.Class(v), v.Files, humanize.IBytes(v.Bytes), v.Sets.Healthy, v.Sets.Degraded, v.Sets.Lost, v.Sets.Reduced, moving)
 	}
 	if packing := slices.DeleteFunc(slices.Clone(st.Packing), neverPacked); len(packing) > 0 {
 		fmt.Fprintln(t, "\nPACKING\tBLOBS\tPACKED\tCOMPACTED\tJOINED\tFILES WAITING\tERRORS")
@@ -95,7 +87,7 @@ func writeStatus(w io.Writer, st api.Status) {
 	}
 	if len(st.Backups) > 0 {
 		fmt.Fprintln(t)
-		backupRows(t, st.Backups)
+		listingRows(t, listing.Backups(st.Backups))
 	}
 	if recoding := slices.DeleteFunc(slices.Clone(st.Recoding), neverRecoded); len(recoding) > 0 {
 		fmt.Fprintln(t, "\nRECODING\tBLOBS\tDATA\tWAITING TO BE COLD\tKEPT\tERRORS")
@@ -103,9 +95,9 @@ func writeStatus(w io.Writer, st api.Status) {
 			fmt.Fprintf(t, "%s\t%d\t%s\t%d\t%d\t%d\n", r.Volume, r.Blobs, humanize.IBytes(r.Bytes), r.Waiting, r.Kept, r.Errors)
 		}
 	}
-	if slices.ContainsFunc(c.Identities, func(i member.IdentityStatus) bool { return i.Address != "" }) {
+	if addresses := listing.Addresses(c.Identities); len(addresses.Rows) > 0 {
 		fmt.Fprintln(t)
-		addressRows(t, c.Identities)
+		listingRows(t, addresses)
 	}
 	t.flush()
 	writeEach(w, "\nnotice:", st.Notices)
@@ -124,20 +116,7 @@ func nodeRows(t io.Writer, nodes []member.NodeStatus) {
 	poolHeading, pool := poolColumn(nodes, func(n member.NodeStatus) string { return n.Pool })
 	fmt.Fprintln(t, "NODE"+poolHeading+"\tSTATE\tSINCE\tROLES\tRACK\tPEERS\tNFS")
 	for _, n := range nodes {
-		state := n.State
-		if n.Sick != "" {
-			state += ", sick"
-		}
-		if n.Slow {
-			state += ", slow"
-		}
-		if n.Draining {
-			state += ", drained"
-		}
-		if n.InMaintenance() {
-			state += ", in maintenance"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", string(n.ID)+pool(n), state, humanize.Time(n.Since), n.Roles, n.Rack, n.PeerAddr, n.NFSAddr)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", string(n.ID)+pool(n), listing.NodeState(n), humanize.Time(n.Since), n.Roles, n.Rack, n.PeerAddr, n.NFSAddr)
 	}
 }
 
@@ -151,12 +130,8 @@ func storeRows(t io.Writer, stores []member.StoreStatus) {
 }
 
 func storeRow(x member.StoreStatus) string {
-	// USED counts only blobs. FREE and FULL also reflect whatever else is on the disk.
-	free, full := "-", "-"
-	if x.Capacity > 0 && (x.Free > 0 || x.Full) { // a store that is down reports nothing
-		free, full = humanize.IBytes(x.Free), fmt.Sprintf("%.0f%%", 100-100*float64(min(x.Free, x.Capacity))/float64(x.Capacity))
-	}
-	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", x.ID, x.Node, x.State, humanize.IBytes(x.Used), humanize.IBytes(x.Capacity), free, full, cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
+	space := listing.SpaceOf(x)
+	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", x.ID, x.Node, x.State, space.Used, humanize.IBytes(x.Capacity), space.Free, space.Full, cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
 }
 
 // listCommand returns a list subcommand that prints one table of the status.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -59,5 +60,34 @@ func asList[T any](none string, rows func(io.Writer, []T)) func(io.Writer, []T) 
 		} else {
 			asTable(rows)(w, list)
 		}
+	}
+}
+
+// listingRows writes the heading and the rows of a listing to a table.
+func listingRows(t io.Writer, l listing.Table) {
+	fmt.Fprintln(t, strings.Join(l.Columns, "\t"))
+	for _, row := range l.Rows {
+		fmt.Fprintln(t, strings.Join(row, "\t"))
+	}
+}
+
+// writeListing writes a listing without its warnings, which belong on standard error.
+func writeListing(w io.Writer, l listing.Table) {
+	if len(l.Rows) == 0 && l.None != "" {
+		fmt.Fprintln(w, l.None)
+	} else {
+		asTable(listingRows)(w, l)
+	}
+	writeLines(w, l.Notes...)
+}
+
+// asListing returns a function that writes the listing of a result.
+func asListing[T any](list func(T) listing.Table) func(io.Writer, T) {
+	return func(w io.Writer, v T) { writeListing(w, list(v)) }
+}
+
+func writeLines(w io.Writer, lines ...string) {
+	for _, line := range lines {
+		fmt.Fprintln(w, oneLine(line))
 	}
 }

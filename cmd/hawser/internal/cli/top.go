@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/internal/activity"
 	"github.com/hawserfs/hawser/internal/userdb"
@@ -105,10 +105,7 @@ func shortenPaths(report string, files []monitor.TopFile, width int) string {
 func writeTop(w io.Writer, top monitor.Top, rows int) {
 	const throughput, rates = "READ MB/s\tWRITE MB/s\tOPS/s", "READ MB/s\tWRITE MB/s\tOPS/s\tP50\tP95\tP99\tHIT"
 	fmt.Fprintf(w, "%s, last %v\n", top.Time.Local().Format(time.DateTime), top.Window)
-	writeMissing(w, top.Missing)
-	if top.Untracked > 0 {
-		fmt.Fprintf(w, "warning: too many clients or users: %d requests are missing from their rows\n", top.Untracked)
-	}
+	writeEach(w, "warning:", listing.TopWarnings(top))
 	t := newTable(w)
 	section := func(header string, n int, row func(i int) string) {
 		if n == 0 {
@@ -131,7 +128,7 @@ func writeTop(w io.Writer, top monitor.Top, rows int) {
 	section("VOLUME\t"+rates+"\t", len(top.Volumes), func(i int) string { return rateCells(top.Volumes[i].Volume, top.Volumes[i].Rates) })
 	section("CLIENT\t"+rates+"\tNAME", len(top.Clients), func(i int) string {
 		c := top.Clients[i]
-		return rateCells(c.Address.String(), c.Rates) + nameList(c.Names)
+		return rateCells(c.Address.String(), c.Rates) + listing.Names(c.Names)
 	})
 	section("USER\t"+rates+"\tBUSIEST CLIENT", len(top.Users), func(i int) string {
 		u := top.Users[i]
@@ -174,7 +171,7 @@ func userLabel(uid uint32) string {
 var userLabels, _ = lru.New[uint32, string](4 * monitor.MaxTopLimit)
 
 func throughputCells(t monitor.Throughput) string {
-	return fmt.Sprintf("%.1f\t%.1f\t%.0f", t.Read/1e6, t.Write/1e6, math.Round(t.Ops+0.1)) // a single request is about 0.5/s, and shows as 1
+	return fmt.Sprintf("%.1f\t%.1f\t%.0f", t.Read/1e6, t.Write/1e6, listing.Ops(t.Ops))
 }
 
 func rateCells(name string, r monitor.Rates) string {
@@ -195,10 +192,4 @@ func latency(d time.Duration) string {
 		unit *= 10
 	}
 	return d.Round(unit).String()
-}
-
-func writeMissing(w io.Writer, missing []monitor.Missing) {
-	for _, m := range missing {
-		fmt.Fprintf(w, "warning: no report from node %s: %s\n", m.Node, quoteUnprintable(m.Error))
-	}
 }

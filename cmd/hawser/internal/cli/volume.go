@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 func volumeCommand() *cobra.Command {
@@ -109,6 +110,6 @@ func volumeRows(t io.Writer, list []api.Volume) {
 		if v.Until != nil {
 			state += ", purged at " + v.Until.Format(time.RFC3339)
 		}
-		fmt.Fprintf(t, "%s\t%d\t%s\t%d%s\t%d\t%s\t%s\n", v.Name+pool(v), v.ID, v.Consistency, v.Copies, minCopies(",", v.MinCopies), v.Files, humanize.IBytes(v.Bytes), state)
+		fmt.Fprintf(t, "%s\t%d\t%s\t%d%s\t%d\t%s\t%s\n", v.Name+pool(v), v.ID, v.Consistency, v.Copies, listing.MinCopies(",", v.MinCopies), v.Files, humanize.IBytes(v.Bytes), state)
 	}
 }

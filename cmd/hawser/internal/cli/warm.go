@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/vfs/blobcache"
 )
@@ -55,7 +56,11 @@ func cancelWarmUps(ctx context.Context, c *call, req api.CancelWarmRequest) erro
 	if err != nil {
 		return err
 	}
-	err = printResult(c.cmd, ended, func(w io.Writer) { asList("no warm-up matches", jobRows)(w, ended.Jobs) })
+	err = printResult(c.cmd, ended, func(w io.Writer) {
+		t := listing.Jobs(ended, true)
+		t.None = "no warm-up matches"
+		writeListing(w, t)
+	})
 	for _, m := range ended.Missing {
 		err = errors.Join(err, fmt.Errorf("the warm-ups of node %s may continue: %s", m.Node, quoteUnprintable(m.Error)))
 	}

@@ -317,7 +317,7 @@ func (r *ClusterRestore) followJunctions(ctx context.Context) (err error) {
 	r.hasJunctions = true
 	var failed inner.Failures
 	for _, j := range r.restored {
-		if AwaitsJunctions(j) {
+		if j.AwaitsJunctions() {
 			failed.Add(j.Volume, r.repeatJob(ctx, j))
 		}
 	}
@@ -327,14 +327,11 @@ func (r *ClusterRestore) followJunctions(ctx context.Context) (err error) {
 	if r.restored, err = r.restoredJobs(ctx); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(r.restored, AwaitsJunctions); i >= 0 {
+	if i := slices.IndexFunc(r.restored, func(j api.BackupJob) bool { return j.AwaitsJunctions() }); i >= 0 {
 		return fmt.Errorf("volume %s still lacks seals or lifecycle rules: see `hawser backup status`", r.restored[i].Volume)
 	}
 	return nil
 }
-
-// AwaitsJunctions reports whether a restored volume lacks seals or lifecycle rules, because its junctions are not restored.
-func AwaitsJunctions(j api.BackupJob) bool { return j.Settings != nil && j.Settings.AwaitsJunctions }
 
 // repeatJob runs the finished job of a volume again, and waits for it.
 func (r *ClusterRestore) repeatJob(ctx context.Context, j api.BackupJob) error {

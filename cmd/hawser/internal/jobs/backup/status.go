@@ -89,6 +89,9 @@ func (s *Status) Gaps() *Gaps {
 	return s.Last.Gaps
 }
 
+// AwaitsJunctions reports whether a restored volume lacks seals or lifecycle rules, because its junctions are not restored.
+func (s *Status) AwaitsJunctions() bool { return s.Settings != nil && s.Settings.AwaitsJunctions }
+
 // GapProblem describes the incomplete backup that a backup job has made last, or that a follower has. Otherwise it returns "".
 func (s *Status) GapProblem() string {
 	if s.Gaps() == nil || s.Type != TypeBackup && !s.Options.Follow {

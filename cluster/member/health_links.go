@@ -392,6 +392,18 @@ func (n *Node) LinkBroken(to cluster.NodeID) bool {
 	return !v.Reaches(n.cfg.Self, to) && !v.Resumed(to)
 }
 
+// mayHaveStopped reports whether a node fails the probes, and has sent no report since. The last report of
+// a node that has crashed outlasts its links, so that report does not show that the node runs.
+func (lm *linkMonitor) mayHaveStopped(id cluster.NodeID) bool {
+	lm.mu.Lock()
+	defer lm.mu.Unlock()
+	p := lm.peers[id]
+	if p == nil || p.reach.FailingSince().IsZero() {
+		return false
+	}
+	return lm.reports.Arrival(id).Before(p.reach.FailingSince().Add(lm.probeTimeout()))
+}
+
 // CutOffWithout is CutOff for any number of stopped nodes.
 func (n *Node) CutOffWithout(stopped ...cluster.NodeID) []cluster.NodeID {
 	graph := n.links.view().Graph

@@ -62,6 +62,30 @@ func TestRelayedReportOfNarrowLink(t *testing.T) {
 	})
 }
 
+// TestSilentNodeIsNotCalledRunning cuts off a node as a crash does. While its last report is still
+// current, the others must not say that it is running.
+func TestSilentNodeIsNotCalledRunning(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		nodes, lan := lanCluster(t)
+		rest, gone := nodes[:2], nodes[2]
+		for _, n := range rest {
+			lan.SetLink(n.ip(), gone.ip(), memnet.Drop)
+			lan.SetLink(gone.ip(), n.ip(), memnet.Drop)
+		}
+		for range 60 {
+			time.Sleep(100 * time.Millisecond)
+			for _, n := range rest {
+				if s := n.Status(); s.Details.Has(problem.LinkBroken) {
+					t.Fatalf("%s reports %q", s.Self, s.Problems)
+				}
+			}
+		}
+		if !allHave(rest, problem.NodeDown) {
+			t.Errorf("n1 reports %q", rest[0].Status().Problems)
+		}
+	})
+}
+
 // TestFlappingLinkIsReported breaks a link three times. Every node must warn while the link works,
 // and stop a minute later.
 func TestFlappingLinkIsReported(t *testing.T) {

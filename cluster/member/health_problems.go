@@ -32,7 +32,7 @@ func (d *diagnosis) links() {
 		from := strings.Join(callers[node.ID], ", ")
 		switch {
 		case from == "":
-		case !v.Silent(node.ID):
+		case !v.Silent(node.ID) && !d.n.links.mayHaveStopped(node.ID):
 			d.Add(problem.LinkBroken, string(node.ID), "node %s is running, but cannot be reached at %s from %s", node.ID, node.PeerAddr, from)
 		case node.State == registry.NodeUp: // otherwise it is reported as down
 			d.Add(problem.NodeUnreachable, string(node.ID), "node %s cannot be reached at %s from %s", node.ID, node.PeerAddr, from)

@@ -34,6 +34,9 @@ type Reach struct {
 // Broken reports whether the node counts as unreachable.
 func (r *Reach) Broken() bool { return r.broken }
 
+// FailingSince returns when the probes began to fail, or zero if the last probe was answered.
+func (r *Reach) FailingSince() time.Time { return r.failing }
+
 // Recovering reports whether the node has begun to answer again, and still counts as unreachable.
 func (r *Reach) Recovering() bool { return r.broken && r.answers > 0 }
 

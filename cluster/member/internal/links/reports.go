@@ -81,6 +81,9 @@ func (t Table) Receive(now time.Time, lifetime time.Duration, m Message, member 
 	return changed
 }
 
+// Arrival returns when the latest report of a node arrived.
+func (t Table) Arrival(id cluster.NodeID) time.Time { return t[id].at }
+
 // Current returns the reports that have not expired.
 func (t Table) Current(now time.Time) (reports []Report) {
 	for _, r := range t {

@@ -1,7 +1,7 @@
 package conf
 
 import (
-	_ "embed"
+	"embed"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -35,6 +35,11 @@ func YAMLWithSources(c Config, sources Sources) string {
 	}
 	return b.String()
 }
+
+// Examples has the files to which the manual links, so that a node can serve them with it.
+//
+//go:embed *.yaml *.json hawser.service ansible/*.yaml kubernetes/*.yaml kubernetes/chart/values.yaml
+var Examples embed.FS
 
 //go:embed reference_intro.txt
 var referenceIntro string

@@ -18,7 +18,7 @@ import (
 )
 
 // TestLayoutInChromium shows a cluster with a problem, a long path and a long export rule, in half-width tables
-// and in a narrow window. No word may be broken, the page and the half-width table of exports must fit without
+// and in a narrow window. No word may be broken, the page and the tables of exports, quotas and backups must fit without
 // scrolling, the capacity's chart must be drawn, and the problem's link must open its runbook on the node.
 func TestLayoutInChromium(t *testing.T) {
 	testtier.FullOnly(t)
@@ -67,7 +67,8 @@ func TestLayoutInChromium(t *testing.T) {
 	}
 }
 
-// TestDiskFilterInChromium filters 300 disks by node, state and path. A reload must keep the filter and its focus.
+// TestDiskFilterInChromium filters 300 disks by node, state and path. A reload must keep the filter and its focus,
+// and must update the health although its text is selected.
 func TestDiskFilterInChromium(t *testing.T) {
 	testtier.FullOnly(t)
 	browser.Need(t)
@@ -76,8 +77,8 @@ func TestDiskFilterInChromium(t *testing.T) {
 	if err := errors.Join(refreshErr, filterErr); err != nil {
 		t.Fatal(err)
 	}
-	p := newPage((&fakeSource{moreDisks: 299}).endpoints(), history.NewSpace())
-	defer p.close()
+	p := NewPage((&fakeSource{moreDisks: 299}).endpoints(), history.NewSpace())
+	defer p.Close()
 	testtier.Eventually(t, "the page has the disks", func() bool {
 		page, err := p.render()
 		return err == nil && bytes.Contains(page, []byte("node11"))
@@ -91,7 +92,7 @@ func TestDiskFilterInChromium(t *testing.T) {
 	})
 	server := httptest.NewServer(mux)
 	defer server.Close()
-	const want = `<body data-counts="300 25 1 1 0 24" data-reloaded="true 24 disk-filter"`
+	const want = `<body data-counts="300 25 1 1 0 24" data-no-match="false true false" data-reloaded="true 24 disk-filter" data-selected-health="All is well"`
 	if dom := browser.DOM(t, server.URL, "--virtual-time-budget=2000"); !strings.Contains(dom, want) {
 		_, body, _ := strings.Cut(dom, "<body")
 		t.Errorf("got <body%.200s, want %s", body, want)

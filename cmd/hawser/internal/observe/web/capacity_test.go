@@ -49,8 +49,8 @@ func TestTrendHasGaps(t *testing.T) {
 // TestRecordsWithoutBrowser leaves a page unopened for a day. It must then have a forecast.
 func TestRecordsWithoutBrowser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPage(new(fakeSource).endpoints(), history.NewSpace())
-		defer p.close()
+		p := NewPage(new(fakeSource).endpoints(), history.NewSpace())
+		defer p.Close()
 		p.queries.Go(p.recordSpace)
 		time.Sleep(history.Day + time.Hour)
 		wantPage(t, p, "Chart: copies=0, ec=4&#43;2", "Not filling up")

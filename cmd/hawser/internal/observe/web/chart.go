@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"html/template"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/go-analyze/charts"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 )
 
@@ -60,28 +62,38 @@ func cacheHit(r monitor.Rates) (float64, bool) {
 // gap marks a step without a value.
 var gap = charts.GetNullValue()
 
-func (l line) values(samples []sample) []float64 {
-	values := make([]float64, len(samples))
-	for i, s := range samples {
-		values[i] = gap
+// values returns a line in two parts. The second has the steps that lack some node. What the other nodes
+// have measured then is only a bound, so a zero is a gap.
+func (l line) values(samples []sample, nodes []cluster.NodeID) (complete, partial []float64) {
+	for _, s := range samples {
+		value := gap
 		for _, rates := range s {
-			if v, ok := l.value(rates); ok && values[i] == gap {
-				values[i] = v
+			if v, ok := l.value(rates); ok && value == gap {
+				value = v
 			} else if ok {
-				values[i] = l.combine(values[i], v)
+				value = l.combine(value, v)
 			}
 		}
+		switch {
+		case len(s.lacking(nodes)) == 0:
+			complete, partial = append(complete, value), append(partial, gap)
+		case value == 0:
+			complete, partial = append(complete, gap), append(partial, gap)
+		default:
+			complete, partial = append(complete, gap), append(partial, value)
+		}
 	}
-	return values
+	return complete, partial
 }
 
-func drawCharts(samples []sample, step time.Duration) (list []chart, _ error) {
+func drawCharts(samples []sample, nodes []cluster.NodeID, step time.Duration) (list []chart, _ error) {
 	labels := agoLabels(len(samples), step.Minutes(), "m")
 	for _, spec := range chartSpecs {
 		p := plot{title: spec.title, labels: labels, format: spec.format}
 		p.top = func(highest float64) float64 { return axisTop(max(highest, spec.minTop)) }
 		for _, l := range spec.lines {
-			p.legend, p.data = append(p.legend, l.name), append(p.data, l.values(samples))
+			complete, partial := l.values(samples, nodes)
+			p.legend, p.data, p.pale = append(p.legend, l.name), append(p.data, complete), append(p.pale, partial)
 		}
 		c, err := p.draw()
 		if err != nil {
@@ -107,18 +119,22 @@ type plot struct {
 	title  string
 	legend []string
 	data   [][]float64
+	pale   [][]float64 // further parts of the same lines
 	labels []string
 	format func(float64) string
 	top    func(highest float64) float64 // of the y axis
 }
 
-// chartTheme suits light and dark backgrounds. style.css repeats the series colors.
+// lineColors are repeated in style.css.
+var lineColors = []charts.Color{charts.ColorFromHex("#2f81d6"), charts.ColorFromHex("#e08a1e")}
+
+// chartTheme suits light and dark backgrounds.
 var chartTheme = charts.MakeTheme(charts.ThemeOption{
 	BackgroundColor:    charts.ColorTransparent,
 	TextColor:          charts.ColorFromHex("#76828f"),
 	AxisStrokeColor:    charts.ColorFromHex("#76828f").WithAlpha(120),
 	AxisSplitLineColor: charts.ColorFromHex("#76828f").WithAlpha(50),
-	SeriesColors:       []charts.Color{charts.ColorFromHex("#2f81d6"), charts.ColorFromHex("#e08a1e")},
+	SeriesColors:       lineColors,
 })
 
 func (p plot) draw() (c chart, err error) {
@@ -132,7 +148,11 @@ func (p plot) draw() (c chart, err error) {
 	}()
 	c = chart{Title: p.title, Legend: p.legend}
 	highest, symbol := 0.0, charts.Symbol{Shape: charts.SymbolNone}
-	for _, values := range p.data {
+	data, colors := slices.Concat(p.data, p.pale), slices.Clone(lineColors[:len(p.data)])
+	for i := range p.pale {
+		colors = append(colors, colors[i].WithAlpha(115))
+	}
+	for _, values := range data {
 		for i, v := range values {
 			if v == gap {
 				continue
@@ -144,8 +164,8 @@ func (p plot) draw() (c chart, err error) {
 		}
 	}
 	font := charts.FontStyle{FontSize: 8.5}
-	opt := charts.NewLineChartOptionWithData(p.data)
-	opt.Theme, opt.Symbol, opt.LineStrokeWidth, opt.Padding = chartTheme, symbol, 1.6, charts.NewBox(8, 10, 8, 2)
+	opt := charts.NewLineChartOptionWithData(data)
+	opt.Theme, opt.Symbol, opt.LineStrokeWidth, opt.Padding = chartTheme.WithSeriesColors(colors), symbol, 1.6, charts.NewBox(8, 10, 8, 2)
 	opt.XAxis = charts.XAxisOption{Labels: p.labels, LabelCount: 5, BoundaryGap: new(false), LabelFontStyle: font}
 	opt.YAxis = []charts.YAxisOption{{Min: new(0.0), Max: new(p.top(highest)), LabelCount: 5, ValueFormatter: p.format, LabelFontStyle: font}}
 	painter := charts.NewPainter(charts.PainterOptions{OutputFormat: charts.ChartOutputSVG, Width: 320, Height: 170, Theme: chartTheme})

@@ -55,14 +55,15 @@ func (f *feed[T]) refresh(ctx context.Context, wg *sync.WaitGroup) {
 // A reading is a feed's last value.
 type reading[T any] struct {
 	Value T
-	Known bool   // the query has ever succeeded
-	Stale string // why Value is missing, old or incomplete; empty if it is current
+	Time  time.Time // of Value
+	Known bool      // the query has ever succeeded
+	Stale string    // why Value is missing, old or incomplete; empty if it is current
 }
 
 func (f *feed[T]) read() reading[T] {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r := reading[T]{Value: f.value, Known: !f.updated.IsZero()}
+	r := reading[T]{Value: f.value, Time: f.updated, Known: !f.updated.IsZero()}
 	reason := "the cluster has not answered yet"
 	if f.err != nil {
 		reason = f.err.Error()

@@ -6,15 +6,21 @@ import (
 	"math"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/dustin/go-humanize"
 
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
 // formats are the template's functions. None returns markup, so the template escapes every result.
 var formats = template.FuncMap{
 	"text": text, "pieces": pieces, "spans": spans, "tone": tone, "ratio": ratio, "percent": percent, "rate": byteRate, "ops": opRate,
+	"nodeState": listing.NodeState, "diskSpace": listing.SpaceOf, "class": listing.Class, "topWarnings": listing.TopWarnings,
+	"first":    func(notes []string) table[string] { return firstRows(notes, maxSampleRows) },
+	"fraction": func(v float64) string { return fmt.Sprintf("%.2f", v) },
+	"remarked": remarked,
 	"bytes":    humanize.IBytes,
 	"size":     func(n int64) string { return humanize.IBytes(uint64(n)) },
 	"age":      age,
@@ -22,11 +28,12 @@ var formats = template.FuncMap{
 	"latency":  latency,
 	"duration": func(d time.Duration) time.Duration { return d.Round(time.Second) },
 	"clock":    func(t time.Time) string { return t.UTC().Format(time.DateTime) },
-	"fullness": func(free, capacity uint64) float64 { return ratio(capacity-min(free, capacity), capacity) },
-	"lastByte": func(start, length uint64) uint64 { return start + length - 1 },
 }
 
-const maxTextRunes = 500
+const (
+	maxTextRunes = 500
+	maxWordBytes = 40 // a longer word may break anywhere, so that it does not push other columns out of sight
+)
 
 // text shortens a string that a client may have chosen, and makes invalid bytes, control
 // characters and direction overrides visible.
@@ -42,13 +49,16 @@ func text(s string) string {
 // slashes of a path and the commas of an export rule. It keeps a number or a network, such as 10.0.0.0/24, whole.
 func pieces(s string) (list []string) {
 	isDigit := func(b byte) bool { return '0' <= b && b <= '9' }
-	start := 0
+	start, wordStart := 0, 0
 	for i := 1; i < len(s)-1; i++ {
 		before, after := s[i-1], s[i+1]
 		separates := (s[i] == '/' || s[i] == ',') && before != ' ' && after != ' ' && after != '/'
-		if separates && (!isDigit(before) || !isDigit(after)) {
+		switch {
+		case s[i] == ' ':
+			wordStart = i + 1
+		case separates && (!isDigit(before) || !isDigit(after)), i+1-wordStart >= maxWordBytes && utf8.RuneStart(after):
 			list = append(list, s[start:i+1])
-			start = i + 1
+			start, wordStart = i+1, i+1
 		}
 	}
 	return append(list, s[start:])
@@ -71,14 +81,26 @@ func spans(message string) (list []span) {
 	return list
 }
 
-// tone returns the CSS class for the state of a node, store or quota, or an event's level.
+// A remark is a state, and what follows it in parentheses.
+type remark struct{ State, Rest string }
+
+func remarked(cell string) remark {
+	state, _, _ := strings.Cut(cell, " (")
+	return remark{state, cell[len(state):]}
+}
+
+// tone returns the CSS class for a state, such as that of a node or a job, or for an event's level.
 func tone(state string) string {
-	switch first, _, _ := strings.Cut(state, ","); {
-	case first == "down", first == "failed", state == "full", state == "error":
-		return "bad"
-	case state == "up", state == "ok":
+	for condition := range strings.SplitSeq(state, ", ") {
+		switch condition {
+		case "down", "sick", "failed", "retrying", "unserved", "full", "error":
+			return "bad"
+		}
+	}
+	switch state {
+	case "up", "ok", "serving":
 		return "good"
-	case state == "info":
+	case "info", "idle", "running", "scheduled", "following", "done":
 		return ""
 	}
 	return "warn"
@@ -92,9 +114,15 @@ func ratio(part, whole uint64) float64 {
 }
 
 func percent(v float64) string  { return fmt.Sprintf("%.0f%%", v*100) }
-func byteRate(v float64) string { return humanize.SIWithDigits(math.Round(v), 1, "B/s") }
-func opRate(v float64) string   { return humanize.Commaf(math.Ceil(v)) }
-func seconds(v float64) string  { return humanize.SIWithDigits(v, 1, "s") }
+func byteRate(v float64) string { return withPrefix(math.Round(v), "B/s") }
+func opRate(v float64) string   { return humanize.Commaf(listing.Ops(v)) }
+func seconds(v float64) string  { return withPrefix(v, "s") }
+
+// withPrefix rounds to one decimal. humanize.SIWithDigits would cut off the others.
+func withPrefix(v float64, unit string) string {
+	v, prefix := humanize.ComputeSI(v)
+	return humanize.Ftoa(math.Round(v*10)/10) + " " + prefix + unit
+}
 
 func age(t time.Time) string {
 	return humanize.RelTime(t, t.Add(max(time.Since(t), time.Second)), "", "")

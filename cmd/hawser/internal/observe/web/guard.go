@@ -20,7 +20,10 @@ import (
 
 // contentPolicy allows only the embedded files. Charts are data: images, which cannot run scripts.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; " +
-	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+	"base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+
+// drawingPolicy lets a drawing of the manual that is opened by itself use its own style element.
+const drawingPolicy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'"
 
 const minToken, maxToken = 16, 1024
 

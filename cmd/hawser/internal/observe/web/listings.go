@@ -5,80 +5,137 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
-	"github.com/hawserfs/hawser/internal/runner"
 )
 
-// A listing is a section of the page that is one table of plain text.
-type listing struct {
+// A list is a section of the page that shows the table of a command.
+type list struct {
 	ID, Title string
-	Command   string // lists all rows
-	Columns   []string
-	feed      feed[table[[]string]]
+	Command   string
+	Half      bool // it is narrow enough to share a row
+	feed      feed[sheet]
 }
 
 // Reading is for the template.
-func (l *listing) Reading() reading[table[[]string]] { return l.feed.read() }
+func (l *list) Reading() reading[sheet] { return l.feed.read() }
 
-func newListing[T any](title, command, columns string, fetch func(context.Context) ([]T, error), row func(T) []string) *listing {
-	l := &listing{ID: strings.ToLower(title), Title: title, Command: command, Columns: strings.Split(columns, ", ")}
+// A sheet has the first rows of a command's table.
+type sheet struct {
+	listing.Table
+	More   bool
+	Meters []*float64 // for a further column; nil for a row without a limit
+}
+
+func sheetOf(t listing.Table, limit int) sheet {
+	first := firstRows(t.Rows, limit)
+	t.Rows = first.Rows
+	return sheet{Table: t, More: first.More}
+}
+
+func newList[T any](title, command string, fetch func(context.Context) (T, error), arrange func(T) sheet) *list {
+	l := &list{ID: strings.ToLower(title), Title: title, Command: command}
 	l.feed.interval = slowInterval
-	l.feed.query = func(ctx context.Context) (table[[]string], error) {
-		list, err := fetch(ctx)
-		rows := make([][]string, len(list))
-		for i, x := range list {
-			rows[i] = row(x)
-		}
-		return tableOf(rows), err
+	l.feed.query = func(ctx context.Context) (sheet, error) {
+		result, err := fetch(ctx)
+		return arrange(result), err
 	}
 	return l
 }
 
-func newListings(s *api.Endpoints) []*listing {
-	snapshots := func(ctx context.Context) ([]api.VolumeSnapshots, error) { return s.Snapshots(ctx, "") }
-	backups := func(ctx context.Context) ([]api.BackupJob, error) { return s.BackupJobs(ctx, "") }
-	// Each volume has several jobs that are usually idle, and would hide the others.
-	jobs := func(ctx context.Context) (active []monitor.Job, _ error) {
-		list, err := s.Jobs(ctx)
-		for _, j := range list.Jobs {
-			if j.State != runner.Idle && j.State != runner.Done {
-				active = append(active, j)
-			}
-		}
-		return active, err
-	}
-	return []*listing{
-		newListing("Snapshots", "snapshot list", "Volume, Snapshots, Newest, Data held, Schedule", snapshots, snapshotRow),
-		newListing("Backups", "backup status", "Volume, Job, Location, State, Lag, Error", backups, func(j api.BackupJob) []string {
-			return []string{j.Volume, j.Type, j.Location, string(j.State), j.Lag.Round(time.Second).String(), j.Error}
+func (l *list) half() *list {
+	l.Half = true
+	return l
+}
+
+// unsorted returns a function that arranges a result as its command does.
+func unsorted[T any](tabulate func(T) listing.Table, limit int) func(T) sheet {
+	return func(result T) sheet { return sheetOf(tabulate(result), limit) }
+}
+
+// everywhere returns a query for all paths or volumes.
+func everywhere[T any](fetch func(context.Context, string) (T, error)) func(context.Context) (T, error) {
+	return func(ctx context.Context) (T, error) { return fetch(ctx, "") }
+}
+
+func newLists(s *api.Endpoints) []*list {
+	return []*list{
+		newList("Quotas", "quota list", everywhere(s.Quotas), quotaSheet),
+		newList("Snapshots", "snapshot list", everywhere(s.Snapshots), unsorted(snapshotTable, maxRows)).half(),
+		newList("Exports", "export list", s.Exports, unsorted(exportTable, maxRows)).half(),
+		newList("Backups", "backup status", everywhere(s.BackupJobs), unsorted(listing.Backups, maxRows)),
+		newList("Remotes", "remote list", s.Remotes, unsorted(listing.Remotes, maxRows)),
+		newList("Jobs", "jobs", s.Jobs, func(list monitor.Jobs) sheet { return sheetOf(listing.Jobs(list, false), maxRows) }),
+		newList("Clients", "clients", s.Clients, func(list monitor.Clients) sheet {
+			rank(list.Clients, func(c monitor.Client) uint64 { return c.Load() })
+			return sheetOf(listing.Clients(list), maxRows)
 		}),
-		newListing("Remotes", "remote list", "Name, Location, State", s.Remotes, func(r api.Remote) []string {
-			return []string{r.Name, r.URL, cmp.Or(r.Problem, "ok")}
-		}),
-		newListing("Exports", "export list", "Path, Clients, Problem", s.Exports, func(e api.Export) []string {
-			return []string{e.Path, strings.Join(e.Clients, " "), e.Problem}
-		}),
-		newListing("Jobs", "jobs", "Subject, Job, Node, State, Progress, Last error", jobs, func(j monitor.Job) []string {
-			return []string{j.Subject, j.Name, string(j.Node), string(j.State), j.Progress, j.Error}
-		}),
+		newList("Locks", "locks list", everywhere(s.Locks), unsorted(listing.Locks, maxSampleRows)),
 	}
 }
 
-func snapshotRow(v api.VolumeSnapshots) []string {
-	var newest api.Snapshot
-	for _, s := range v.Snapshots {
-		if s.Created.After(newest.Created) {
-			newest = s
+// quotaSheet begins with the quotas that are exceeded or nearly full.
+func quotaSheet(quotas []api.Quota) sheet {
+	fullness := func(q api.Quota) float64 { // of the nearest limit
+		return max(ratio(q.UsedBytes, cmp.Or(q.Size, q.SoftSize)), ratio(q.UsedFiles, cmp.Or(q.Files, q.SoftFiles)))
+	}
+	rank(quotas, func(q api.Quota) float64 {
+		if q.State != api.QuotaOK {
+			return fullness(q) + 1
+		}
+		return fullness(q)
+	})
+	s := sheetOf(listing.Quotas(quotas), maxRows)
+	s.Meters = make([]*float64, len(s.Rows))
+	for i, q := range quotas[:len(s.Rows)] {
+		limited := cmp.Or(q.Size, q.SoftSize, q.Files, q.SoftFiles) > 0
+		if limited && q.Kind.HasUsage() && !q.Counting {
+			s.Meters[i] = new(fullness(q))
 		}
 	}
-	schedule := "none"
-	if s := v.Schedule; s.Total() > 0 {
-		schedule = fmt.Sprintf("%d hourly, %d daily, %d weekly, %d monthly", s.Hourly, s.Daily, s.Weekly, s.Monthly)
+	return s
+}
+
+// snapshotTable has a row for each volume. The command has one for each snapshot.
+func snapshotTable(volumes []api.VolumeSnapshots) listing.Table {
+	t := listing.Table{Columns: []string{"VOLUME", "SNAPSHOTS", "NEWEST", "DATA HELD", "SCHEDULE"}}
+	for _, v := range volumes {
+		count, newest := 0, api.Snapshot{Name: listing.Unknown}
+		for _, s := range v.Snapshots {
+			if s.Deleting {
+				continue
+			}
+			count++
+			if s.Created.After(newest.Created) {
+				newest = s
+			}
+		}
+		schedule := "none"
+		if v.Schedule.Total() > 0 {
+			schedule = listing.Schedule(v.Schedule)
+		}
+		t.Rows = append(t.Rows, []string{v.Volume, fmt.Sprint(count), newest.Name, humanize.IBytes(v.HeldData), schedule})
+		for _, note := range listing.SnapshotNotes(v) {
+			t.Notes = append(t.Notes, "/"+v.Volume+": "+note)
+		}
 	}
-	return []string{v.Volume, fmt.Sprint(len(v.Snapshots)), newest.Name, humanize.IBytes(v.HeldData), schedule}
+	return t
+}
+
+// exportTable has a row for each line of the command, whose format is that of /etc/exports.
+func exportTable(exports []api.Export) listing.Table {
+	t := listing.Table{Columns: []string{"PATH", "CLIENTS"}, None: "nothing is exported"}
+	for _, e := range exports {
+		t.Rows = append(t.Rows, []string{e.Path, strings.Join(e.Clients, " ")})
+		for _, note := range []string{e.Problem, e.Notice} {
+			if note != "" {
+				t.Notes = append(t.Notes, e.Path+": "+note)
+			}
+		}
+	}
+	return t
 }

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bytes"
 	"cmp"
 	"embed"
 	"fmt"
@@ -18,10 +17,14 @@ import (
 	"github.com/yuin/goldmark/extension"
 	"github.com/yuin/goldmark/parser"
 	mdtext "github.com/yuin/goldmark/text"
+
+	"github.com/hawserfs/hawser/conf"
 )
 
 //go:embed manual.html
 var manualTemplate string
+
+var manualFrame = template.Must(template.New("manual").Parse(manualTemplate))
 
 // manualIndex is the page that lists the other pages by topic.
 const manualIndex = "README.md"
@@ -33,51 +36,62 @@ var manualFiles embed.FS
 // imports the manual, so that a change to a page does not invalidate the cached tests of the server's packages.
 func SetManual(files embed.FS) { manualFiles = files }
 
-// A manualPage is a rendered page of the manual.
+// A manualPage is a page of the manual, or the result of a search.
 type manualPage struct {
-	Title string
-	Body  template.HTML // the renderer omits raw HTML
+	Title    string
+	Root     string        // the relative URL of the status page
+	Body     template.HTML // the renderer omits raw HTML
+	Sections []section
+
+	Query   string
+	Matches []match
 }
 
-// manual returns the HTML of each page by its file name. The first call renders them.
-var manual = sync.OnceValues(func() (map[string][]byte, error) {
-	files, err := fs.Glob(manualFiles, "*.md")
-	if err != nil {
-		return nil, err
-	}
-	frame := template.Must(template.New("manual").Parse(manualTemplate))
-	rendered := map[string][]byte{}
-	for _, file := range files {
-		p, err := renderManualPage(file)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
+// manual returns each page by its path below docs. The first call renders them.
+var manual = sync.OnceValues(func() (map[string]manualPage, error) {
+	pages := map[string]manualPage{}
+	return pages, fs.WalkDir(manualFiles, ".", func(file string, _ fs.DirEntry, err error) error {
+		if err == nil && path.Ext(file) == ".md" {
+			pages[file], err = renderManualPage(file)
 		}
-		var b bytes.Buffer
-		if err := frame.Execute(&b, p); err != nil {
-			return nil, err
-		}
-		rendered[file] = b.Bytes()
-	}
-	return rendered, nil
+		return err
+	})
 })
 
 // serveManual serves /docs/NAME, so that the runbook of a problem is a relative URL.
 func serveManual(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(r.PathValue("name"), manualIndex)
 	if path.Ext(name) == ".svg" {
+		w.Header().Set("Content-Security-Policy", drawingPolicy)
 		http.ServeFileFS(w, r, manualFiles, name)
 		return
 	}
 	pages, err := manual()
-	switch {
-	case err != nil:
+	if err != nil {
 		http.Error(w, "Failed to render the manual: "+err.Error(), http.StatusInternalServerError)
-	case pages[name] == nil:
-		http.Error(w, "The manual of this node's release has no such page. /docs/ lists its pages.", http.StatusNotFound)
-	default:
-		w.Header().Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(pages[name]) // the browser may have gone
+		return
 	}
+	p, found := pages[name]
+	if !found {
+		http.Error(w, "The manual of this node's release has no such page. /docs/ lists its pages.", http.StatusNotFound)
+		return
+	}
+	if query := strings.TrimSpace(r.FormValue("q")); query != "" && name == manualIndex {
+		p = manualPage{Title: "Search", Root: p.Root, Query: query, Matches: search(pages, query)}
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	_ = manualFrame.Execute(w, p) // the browser may have gone
+}
+
+// serveExample serves /conf/NAME, the files to which the manual links.
+func serveExample(w http.ResponseWriter, r *http.Request) {
+	content, err := conf.Examples.ReadFile(r.PathValue("name"))
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	_, _ = w.Write(content) // the browser may have gone
 }
 
 func renderManualPage(file string) (manualPage, error) {
@@ -89,24 +103,38 @@ func renderManualPage(file string) (manualPage, error) {
 	tables := extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute))
 	markdown := goldmark.New(goldmark.WithExtensions(tables), goldmark.WithParserOptions(parser.WithAutoHeadingID()))
 	tree := markdown.Parser().Parse(mdtext.NewReader(source), parser.WithContext(parser.NewContext(parser.WithIDs(anchors{}))))
-	unlinkOtherFiles(tree)
+	unlinkOtherFiles(tree, path.Dir(file))
 	var body strings.Builder
 	err = markdown.Renderer().Render(&body, source, tree)
 	heading, _, _ := strings.Cut(string(source), "\n")
-	return manualPage{Title: strings.TrimPrefix(heading, "# "), Body: template.HTML(body.String())}, err
+	return manualPage{
+		Title: strings.TrimPrefix(heading, "# "), Root: strings.Repeat("../", 1+strings.Count(file, "/")),
+		Body: template.HTML(body.String()), Sections: sectionsOf(tree, source),
+	}, err
 }
 
-// unlinkOtherFiles replaces each link to a file outside the manual's directory with the text of the link.
-func unlinkOtherFiles(parent ast.Node) {
+// isOtherFile reports whether a link on a page in dir leads to a file that is neither in the manual nor an example.
+func isOtherFile(dir, link string) bool {
+	target := path.Join("docs", dir, link)
+	example, inConf := strings.CutPrefix(target, "conf/")
+	if inConf {
+		_, err := conf.Examples.ReadFile(example)
+		return err != nil
+	}
+	return !strings.HasPrefix(target+"/", "docs/")
+}
+
+// unlinkOtherFiles replaces each link to a file that the node does not serve with the text of the link.
+func unlinkOtherFiles(parent ast.Node, dir string) {
 	for n := parent.FirstChild(); n != nil; {
 		next := n.NextSibling()
-		if link, ok := n.(*ast.Link); ok && bytes.HasPrefix(link.Destination, []byte("../")) {
+		if link, ok := n.(*ast.Link); ok && isOtherFile(dir, string(link.Destination)) {
 			for link.HasChildren() {
 				parent.InsertBefore(parent, link, link.FirstChild())
 			}
 			parent.RemoveChild(parent, link)
 		} else {
-			unlinkOtherFiles(n)
+			unlinkOtherFiles(n, dir)
 		}
 		n = next
 	}

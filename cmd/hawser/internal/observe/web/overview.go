@@ -9,33 +9,37 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/health"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/internal/problem"
 )
 
 // An overview is a status, arranged for display. Its tables start with the unhealthy rows.
 type overview struct {
-	Name, Version string // Name is empty if it would only repeat the name of the product
-	Self          cluster.NodeID
-	Severity      problem.Severity
-	Causes        table[problem.Problem]
-	Effects       table[problem.Problem]
-	Remedies      table[health.Remedy]
-	Notices       []string
-	Leaderless    bool // group 0 has no leader, so the states of nodes and stores are stale
+	Name, Version  string // Name is empty if it would only repeat the name of the product
+	Self           cluster.NodeID
+	Severity       problem.Severity
+	Causes         table[problem.Problem]
+	Effects        table[problem.Problem]
+	Remedies       table[health.Remedy]
+	Notices, Risks []string
+	Leaderless     bool // group 0 has no leader, so the states of nodes and stores are stale
 
-	NodesUp int
-	Space   member.VolumeStatus // the first volume, whose class the headline assumes
-	Pools   table[api.Pool]     // empty unless some node names a pool
-	Nodes   table[nodeRow]
-	Stores  table[member.StoreStatus]
-	Volumes table[member.VolumeStatus]
+	NodesUp   int
+	Space     member.VolumeStatus // the first volume, whose class the headline assumes
+	Pools     sheet               // empty unless some node names a pool
+	Addresses sheet
+	Nodes     table[member.NodeStatus]
+	Stores    table[member.StoreStatus]
+	Volumes   table[volumeRow]
 
-	Outlooks []outlook
+	Outlooks      []outlook
+	MoreClasses   bool // some class has no outlook
+	SpaceWarnings []string
 }
 
-type nodeRow struct {
-	member.NodeStatus
-	Floating []string
+type volumeRow struct {
+	member.VolumeStatus
+	Leaderless bool // so its figures are the last known ones
 }
 
 func urgency(p problem.Problem) int {
@@ -51,7 +55,8 @@ func overviewOf(st api.Status, trends []history.Trend) overview {
 	o := overview{
 		Name: c.Name, Version: st.Version, Self: c.Self, Severity: report.Status, Notices: st.Notices,
 		Causes: ranked(causes, urgency), Effects: ranked(effects, urgency), Remedies: tableOf(report.Remedies()),
-		Leaderless: st.Leaderless(),
+		Leaderless: st.Leaderless(), Risks: report.Risks, Addresses: sheetOf(listing.Addresses(c.Identities), maxRows),
+		SpaceWarnings: listing.SpaceWarnings(st), MoreClasses: len(history.Classes(c.Volumes)) > len(trends),
 	}
 	if strings.EqualFold(o.Name, "hawser") {
 		o.Name = ""
@@ -63,21 +68,16 @@ func overviewOf(st api.Status, trends []history.Trend) overview {
 		o.Notices = append(slices.Clip(o.Notices), health.OpenClusterNotice)
 	}
 	if st.Pooled() {
-		o.Pools = ranked(slices.Clone(st.Pools), func(p api.Pool) int { return len(p.Nodes) - p.NodesUp })
+		rank(st.Pools, func(p api.Pool) int { return len(p.Nodes) - p.NodesUp })
+		o.Pools = sheetOf(listing.Pools(st.Pools), maxRows)
 	}
-	floating := map[cluster.NodeID][]string{}
-	for _, id := range c.Identities {
-		if id.Address != "" {
-			floating[id.Node] = append(floating[id.Node], id.Address)
-		}
-	}
-	var healthy, unhealthy []nodeRow
+	var healthy, unhealthy []member.NodeStatus
 	for _, n := range c.Nodes {
-		switch row := (nodeRow{n, floating[n.ID]}); {
+		switch {
 		case n.State == "up" && n.Sick == "":
-			healthy = append(healthy, row)
+			healthy = append(healthy, n)
 		case n.State != "removed":
-			unhealthy = append(unhealthy, row)
+			unhealthy = append(unhealthy, n)
 		}
 	}
 	o.NodesUp, o.Nodes = len(healthy), tableOf(append(unhealthy, healthy...))
@@ -93,8 +93,17 @@ func overviewOf(st api.Status, trends []history.Trend) overview {
 	if len(c.Volumes) > 0 {
 		o.Space = c.Volumes[0]
 	}
-	o.Volumes = ranked(c.Volumes, func(v member.VolumeStatus) int {
-		return 2*min(v.Sets.Lost, 1) + min(v.Sets.Degraded+v.Sets.Reduced, 1)
+	var volumes []volumeRow
+	for _, v := range c.Volumes {
+		leaderless := slices.ContainsFunc(c.Groups, func(g member.GroupStatus) bool { return g.ID == v.ID && g.Leader == "" })
+		volumes = append(volumes, volumeRow{v, leaderless})
+	}
+	o.Volumes = ranked(volumes, func(v volumeRow) int {
+		if v.Leaderless || v.Sets.Lost > 0 {
+			return 2
+		}
+		return min(v.Sets.Degraded+v.Sets.Reduced, 1)
 	})
+	o.Volumes.Notes = listing.UnknownVolumes(st)
 	return o
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -28,8 +29,8 @@ const (
 //go:embed page.html
 var pageTemplate string
 
-// A page renders on demand, and shares each rendering between all browsers.
-type page struct {
+// A Page renders on demand, and shares each rendering between all browsers.
+type Page struct {
 	template *template.Template
 	source   *api.Endpoints
 	space    *history.Space
@@ -37,15 +38,12 @@ type page struct {
 	cancel   context.CancelFunc
 	queries  sync.WaitGroup
 
-	status   feed[overview]
-	top      feed[monitor.Top]
-	history  feed[[]chart]
-	events   feed[table[eventlog.Event]]
-	repairs  feed[table[repairRow]]
-	clients  feed[table[monitor.Client]]
-	quotas   feed[table[quotaRow]]
-	locks    feed[table[api.Lock]]
-	listings []*listing
+	status  feed[overview]
+	top     feed[monitor.Top]
+	history feed[recentPast]
+	events  feed[table[eventlog.Event]]
+	repairs feed[table[repairRow]]
+	lists   []*list
 
 	mu       sync.Mutex
 	rendered time.Time
@@ -55,24 +53,21 @@ type page struct {
 
 // A view is the template's input.
 type view struct {
-	Time     time.Time
-	Status   reading[overview]
-	Top      reading[monitor.Top]
-	History  reading[[]chart]
-	Events   reading[table[eventlog.Event]]
-	Repairs  reading[table[repairRow]]
-	Clients  reading[table[monitor.Client]]
-	Quotas   reading[table[quotaRow]]
-	Locks    reading[table[api.Lock]]
-	Listings []*listing
+	Time    time.Time
+	Status  reading[overview]
+	Top     reading[monitor.Top]
+	History reading[recentPast]
+	Events  reading[table[eventlog.Event]]
+	Repairs reading[table[repairRow]]
+	Lists   []*list
 }
 
-func newPage(s *api.Endpoints, space *history.Space) *page {
-	p := &page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate)), listings: newListings(s)}
+// NewPage returns the page of the cluster that s belongs to.
+func NewPage(s *api.Endpoints, space *history.Space) *Page {
+	p := &Page{template: template.Must(template.New("page").Funcs(formats).Parse(pageTemplate)), lists: newLists(s)}
 	p.source, p.space = s, space
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.history.interval, p.repairs.interval = mediumInterval, mediumInterval
-	p.clients.interval, p.quotas.interval, p.locks.interval = slowInterval, slowInterval, slowInterval
 	p.history.query = (&timeline{source: s}).charts
 	p.status.query = func(ctx context.Context) (overview, error) {
 		st, err := s.Status(ctx)
@@ -90,29 +85,17 @@ func newPage(s *api.Endpoints, space *history.Space) *page {
 		for i, e := range list.Events {
 			list.Events[i] = e.ForPeople()
 		}
-		return table[eventlog.Event]{Rows: list.Events, More: list.Truncated}, err
+		return table[eventlog.Event]{Rows: list.Events, More: list.Truncated, Notes: listing.Missing(list.Missing)}, err
 	}
 	p.repairs.query = func(ctx context.Context) (table[repairRow], error) {
 		list, err := s.RepairStatus(ctx)
 		return repairTable(list), err
 	}
-	p.clients.query = func(ctx context.Context) (table[monitor.Client], error) {
-		list, err := s.Clients(ctx)
-		return ranked(list.Clients, func(c monitor.Client) uint64 { return c.Load() }), err
-	}
-	p.quotas.query = func(ctx context.Context) (table[quotaRow], error) {
-		list, err := s.Quotas(ctx, "")
-		return quotaTable(list), err
-	}
-	p.locks.query = func(ctx context.Context) (table[api.Lock], error) {
-		list, err := s.Locks(ctx, "")
-		return firstRows(list.Locks, maxSampleRows), err
-	}
 	return p
 }
 
 // recordSpace records the usable space each minute until the page is closed, also while no browser shows it.
-func (p *page) recordSpace() {
+func (p *Page) recordSpace() {
 	for wait.Sleep(p.ctx, time.Minute) {
 		ctx, cancel := context.WithTimeout(p.ctx, queryTimeout)
 		st, err := p.source.Status(api.AllowPartial(ctx, func(string) {})) // the other pools still get their samples
@@ -123,7 +106,8 @@ func (p *page) recordSpace() {
 	}
 }
 
-func (p *page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+// ServeHTTP implements http.Handler.
+func (p *Page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	html, err := p.render()
 	if err != nil {
 		http.Error(w, "Failed to render the page: "+err.Error(), http.StatusInternalServerError)
@@ -133,7 +117,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(html) // the browser may have gone
 }
 
-func (p *page) render() ([]byte, error) {
+func (p *Page) render() ([]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.ctx.Err(); err != nil {
@@ -144,7 +128,7 @@ func (p *page) render() ([]byte, error) {
 		var b bytes.Buffer
 		p.err = p.template.Execute(&b, view{
 			Time: time.Now(), Status: p.status.read(), Top: p.top.read(), History: p.history.read(), Events: p.events.read(),
-			Repairs: p.repairs.read(), Clients: p.clients.read(), Quotas: p.quotas.read(), Locks: p.locks.read(), Listings: p.listings,
+			Repairs: p.repairs.read(), Lists: p.lists,
 		})
 		p.html, p.rendered = b.Bytes(), time.Now()
 	}
@@ -152,15 +136,14 @@ func (p *page) render() ([]byte, error) {
 }
 
 // refresh starts the queries that are due. Those that outlast queryWait continue for a later rendering.
-func (p *page) refresh() {
+func (p *Page) refresh() {
 	var round sync.WaitGroup
 	for _, refresh := range []func(context.Context, *sync.WaitGroup){
-		p.status.refresh, p.top.refresh, p.history.refresh, p.events.refresh,
-		p.repairs.refresh, p.clients.refresh, p.quotas.refresh, p.locks.refresh,
+		p.status.refresh, p.top.refresh, p.history.refresh, p.events.refresh, p.repairs.refresh,
 	} {
 		refresh(p.ctx, &round)
 	}
-	for _, l := range p.listings {
+	for _, l := range p.lists {
 		l.feed.refresh(p.ctx, &round)
 	}
 	waiting, done := context.WithTimeout(p.ctx, queryWait)
@@ -171,7 +154,8 @@ func (p *page) refresh() {
 	<-waiting.Done()
 }
 
-func (p *page) close() {
+// Close ends the queries.
+func (p *Page) Close() {
 	p.cancel()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
@@ -121,7 +123,7 @@ func (*fakeSource) Jobs(context.Context) (monitor.Jobs, error) {
 }
 
 func (*fakeSource) Quotas(context.Context, string) ([]api.Quota, error) {
-	return []api.Quota{{Path: hostile, Kind: api.QuotaUser, Size: 100, SoftSize: 50, Files: 100, SoftFiles: 50, UsedFiles: 61}}, nil
+	return []api.Quota{{Path: hostile, Kind: api.QuotaUser, Size: 100, SoftSize: 50, Files: 100, SoftFiles: 50, UsedFiles: 61}, {Path: "/main/" + strings.Repeat("x", 250)}}, nil
 }
 
 func (f *fakeSource) Locks(ctx context.Context, _ string) (api.LockList, error) {
@@ -133,7 +135,7 @@ func (f *fakeSource) Locks(ctx context.Context, _ string) (api.LockList, error) 
 	return api.LockList{Locks: slices.Repeat([]api.Lock{lock}, f.locks)}, ctx.Err()
 }
 
-func wantPage(t *testing.T, p *page, parts ...string) string {
+func wantPage(t *testing.T, p *Page, parts ...string) string {
 	t.Helper()
 	rendered, err := p.render()
 	if err != nil {
@@ -150,9 +152,9 @@ func wantPage(t *testing.T, p *page, parts ...string) string {
 
 func TestPageShowsBoundedText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPage((&fakeSource{locks: 5000}).endpoints(), history.NewSpace())
-		defer p.close()
-		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "serves 192.0.2.1/24", "11 B <small>of 66 B", "73%", "61%", "42%",
+		p := NewPage((&fakeSource{locks: 5000}).endpoints(), history.NewSpace())
+		defer p.Close()
+		html := wantPage(t, p, "All is well", `&lt;script&gt;x&lt;/script&gt;\u202e\x1b`, "192.0.2.1/24", "11 B <small>of 66 B", "73%", "61%", "42%",
 			"1007<small>mostly on 192.0.2.7", "2.5 MB/s", "1.5 ms", "inode 9 in /v", "100 B of 400 B", "hawser locks list",
 			"nightly", "vault:daily", "s3://lake", "gpu(rw)", "packing", "user 0: 890", "jobs: 7")
 		for _, raw := range []string{"<script>", "\u202e", "\x1b", "\xff"} {
@@ -160,7 +162,7 @@ func TestPageShowsBoundedText(t *testing.T) {
 				t.Errorf("the page contains %q", raw)
 			}
 		}
-		if got := strings.Count(html, "10–19"); got != maxSampleRows {
+		if got := strings.Count(html, "10-19"); got != maxSampleRows {
 			t.Errorf("got %d locks, want %d", got, maxSampleRows)
 		}
 		if got := len([]rune(text(strings.Repeat("é", 4096)))); got != maxTextRunes+1 {
@@ -173,8 +175,8 @@ func TestPageShowsBoundedText(t *testing.T) {
 func TestPageListsManyDisks(t *testing.T) {
 	for disks, want := range map[int]int{300: 300, maxRows + 1: maxRows} {
 		synctest.Test(t, func(t *testing.T) {
-			p := newPage((&fakeSource{moreDisks: disks - 1}).endpoints(), history.NewSpace())
-			defer p.close()
+			p := NewPage((&fakeSource{moreDisks: disks - 1}).endpoints(), history.NewSpace())
+			defer p.Close()
 			html := wantPage(t, p)
 			rows := strings.Split(html, "</b> on n")[1:]
 			if len(rows) != want {
@@ -183,7 +185,7 @@ func TestPageListsManyDisks(t *testing.T) {
 			if !strings.Contains(rows[0], ">down<") {
 				t.Errorf("the first row is %s", rows[0])
 			}
-			if cut := strings.Contains(html, "hawser disk list"); cut != (disks > want) {
+			if cut := strings.Contains(html, "run <code>hawser disk list"); cut != (disks > want) {
 				t.Errorf("%d disks: the page says that rows are missing: %v", disks, cut)
 			}
 		})
@@ -203,6 +205,7 @@ func TestHeaderOmitsTheDefaultName(t *testing.T) {
 func TestPieces(t *testing.T) {
 	for _, want := range []string{
 		"", "/", "/main/|été/|x", "s3://|lake/|run1/", "10.0.0.0/24(rw,|pnfs) gpu(ro,|sec=krb5)", "in /main, 1,000 files",
+		"/" + strings.Repeat("x", maxWordBytes-1) + "|" + strings.Repeat("é", maxWordBytes/2) + "|xx",
 	} {
 		if got := strings.Join(pieces(strings.ReplaceAll(want, "|", "")), "|"); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -210,11 +213,78 @@ func TestPieces(t *testing.T) {
 	}
 }
 
+// TestUnknownIsNotZero gives each section a figure that is unknown, or a warning that its command prints.
+func TestUnknownIsNotZero(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		missing := []monitor.Missing{{Node: "n2", Error: "refused"}}
+		e := new(fakeSource).endpoints()
+		e.Status = func(context.Context) (api.Status, error) {
+			return api.Status{Risks: []string{"the scrub is off"}, Cluster: member.Status{
+				Member: true, Groups: []member.GroupStatus{{Leader: "n1"}, {ID: 1}}, Volumes: []member.VolumeStatus{{ID: 1, Name: "main"}},
+				Nodes:  []member.NodeStatus{{ID: "n1", State: "up", Slow: true}},
+				Stores: []member.StoreStatus{{State: "up", Capacity: 1024}, {State: "down", Capacity: 1024, Free: 512}},
+			}}, nil
+		}
+		e.Top = func(context.Context, monitor.TopQuery) (monitor.Top, error) {
+			return monitor.Top{Nodes: []monitor.TopNode{{Node: "n1"}}, Total: monitor.Rates{Read: 1.798e6}, Missing: missing, Untracked: 7}, nil
+		}
+		e.Clients = func(context.Context) (monitor.Clients, error) { return monitor.Clients{Missing: missing}, nil }
+		e.Jobs = func(context.Context) (monitor.Jobs, error) {
+			return monitor.Jobs{Jobs: []monitor.Job{{State: runner.Idle, Error: "no space"}}, Missing: missing}, nil
+		}
+		e.Events = func(context.Context, eventlog.Query) (monitor.Events, error) {
+			return monitor.Events{Missing: missing}, nil
+		}
+		e.BackupJobs = func(context.Context, string) ([]api.BackupJob, error) {
+			return []api.BackupJob{{State: backup.Retrying, Error: "access denied", Omits: []string{"home"}}}, nil
+		}
+		e.Quotas = func(context.Context, string) ([]api.Quota, error) {
+			return []api.Quota{{Path: "/main", Kind: api.QuotaEachUser, Size: 1024, State: api.QuotaOK}}, nil
+		}
+		e.RepairStatus = func(context.Context) ([]api.VolumeRepair, error) {
+			return []api.VolumeRepair{{Lacking: []string{"3 blobs lack a copy"}, BalancingPaused: true}}, nil
+		}
+		e.Snapshots = func(context.Context, string) ([]api.VolumeSnapshots, error) {
+			v := api.VolumeSnapshots{Volume: "main", Omits: []string{"home"}, Snapshots: []api.Snapshot{{Name: "gone", Created: time.Now(), Deleting: true}}}
+			v.Schedule.Daily = 1
+			return []api.VolumeSnapshots{v}, nil
+		}
+		e.Exports = func(context.Context) ([]api.Export, error) {
+			return []api.Export{{Path: "/", Notice: "not enforced"}}, nil
+		}
+		e.Locks = func(context.Context, string) (api.LockList, error) { return api.LockList{}, errors.New("no leader") }
+		p := NewPage(e, history.NewSpace())
+		defer p.Close()
+		wantPage(t, p)
+		time.Sleep(pageLifetime)
+		page, tag := wantPage(t, p, `<span class="pill bad">retrying`), regexp.MustCompile(`<[^>]*>`)
+		const warning = "no report from node n2: refused"
+		for id, texts := range map[string][]string{ // a text that begins with "!" must be absent
+			"health": {"Risk: the scrub is off"}, "activity": {warning, "1.8 MB/s"}, "capacity": {"some disks are not up"},
+			"volumes": {"no leader", "!healthy"}, "nodes": {"up, slow"}, "disks": {"up - - 1.0 KiB -", "!0 B", "!%"},
+			"quotas": {"/main each-user - - 1.0 KiB", "!0%", "!no quotas"}, "repair": {"3 blobs lack a copy", "Balancing is paused"},
+			"snapshots": {"main 0 -", "/main: the scheduled snapshots omit"}, "exports": {"/: not enforced"},
+			"backups": {"as of 00:00:00 UTC", "retrying - -", "access denied", "omit", "!0s"}, "jobs": {warning, "no space"},
+			"clients": {warning}, "events": {warning}, "queues": {warning}, "files": {warning}, "users": {warning},
+			"busiest": {warning, "7 requests are missing"}, "locks": {"Unavailable: no leader", "!no locks"},
+		} {
+			_, section, _ := strings.Cut(page, `<section id="`+id+`"`)
+			section, _, _ = strings.Cut(section, "</section>")
+			section = strings.Join(strings.Fields(tag.ReplaceAllString(section, " ")), " ")
+			for _, text := range texts {
+				if text, absent := strings.CutPrefix(text, "!"); strings.Contains(section, text) == absent {
+					t.Errorf("the section %s has %q: %v\n%s", id, text, absent, section)
+				}
+			}
+		}
+	})
+}
+
 func TestBrowsersShareQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f fakeSource
-		p := newPage(f.endpoints(), history.NewSpace())
-		defer p.close()
+		p := NewPage(f.endpoints(), history.NewSpace())
+		defer p.Close()
 		for range 1000 {
 			wantPage(t, p)
 			time.Sleep(3 * pageLifetime / 1000)
@@ -229,8 +299,8 @@ func TestBrowsersShareQueries(t *testing.T) {
 func TestPageMarksOldData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := fakeSource{locks: 1}
-		p := newPage(f.endpoints(), history.NewSpace())
-		defer p.close()
+		p := NewPage(f.endpoints(), history.NewSpace())
+		defer p.Close()
 		wantPage(t, p, "All is well")
 		f.noStatus.Store(true)
 		time.Sleep(pageLifetime)
@@ -242,7 +312,7 @@ func TestPageMarksOldData(t *testing.T) {
 			time.Sleep(slowInterval + staleAfter)
 			wantPage(t, p, "Critical", "<strong>group 0 has no leader: detail", "no report from n2", "Restore the quorum",
 				`detail</strong> <a href="docs/recovery.md#quorum-is-lost">Runbook</a>`,
-				"last known states", "has not answered", "10–19", "2.5 MB/s")
+				"last known states", "has not answered", "10-19", "2.5 MB/s")
 		}
 		if got := f.lockCalls.Load(); got != 2 {
 			t.Errorf("got %d lock queries, want 2: a blocked one must not be repeated", got)
@@ -267,8 +337,12 @@ func TestTimeline(t *testing.T) {
 	tl.add(both, start) // queries overlap
 	now := start.Add(25 * time.Second)
 	tl.add(monitor.History{Step: step, Nodes: []monitor.NodeHistory{{Node: "a", Points: read(2, 5)}}, Missing: []monitor.Missing{{Node: "b"}}}, now)
-	if got := chartSpecs[0].lines[0].values(tl.window(now)); len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, 5}) {
-		t.Errorf("got %v, want four minutes that end in 3, a gap and 5", got)
+	got, partial := chartSpecs[0].lines[0].values(tl.window(now), tl.nodes)
+	if len(got) != 25 || !slices.Equal(got[21:], []float64{gap, 3, gap, gap}) || !slices.Equal(partial[21:], []float64{gap, gap, gap, 5}) {
+		t.Errorf("got %v and %v, want four minutes that end in 3, a gap and an incomplete 5", got, partial)
+	}
+	if got, partial := chartSpecs[0].lines[1].values(tl.window(now), tl.nodes); got[22] != 0 || got[24] != gap || partial[24] != gap {
+		t.Errorf("got the writes %v and %v, want a zero only where every node has measured it", got, partial)
 	}
 	now = start.Add(time.Hour + 15*time.Second)
 	tl.add(monitor.History{Step: step}, now)
@@ -278,7 +352,7 @@ func TestTimeline(t *testing.T) {
 	if len(tl.points) != 1 || len(tl.window(now)) != 361 {
 		t.Errorf("after an hour: got %d points in %d steps, want 1 in 361", len(tl.points), len(tl.window(now)))
 	}
-	if list, err := drawCharts(tl.window(now), step); err != nil || len(list) != len(chartSpecs) {
+	if list, err := drawCharts(tl.window(now), []cluster.NodeID{"a", "b"}, step); err != nil || len(list) != len(chartSpecs) {
 		t.Errorf("charts with few or no values: got %d, %v", len(list), err)
 	}
 }

@@ -30,7 +30,7 @@ const maxConnections = 256
 // A Server serves the page.
 type Server struct {
 	http *http.Server
-	page *page
+	page *Page
 	done chan struct{}
 }
 
@@ -40,14 +40,10 @@ func Listen(addr string, c conf.Web, source *api.Endpoints, space *history.Space
 	if err != nil {
 		return nil, fmt.Errorf("listen.web %s: %w", addr, err)
 	}
-	s := &Server{page: newPage(source, space), done: make(chan struct{})}
+	s := &Server{page: NewPage(source, space), done: make(chan struct{})}
 	s.page.queries.Go(s.page.recordSpace)
-	mux := http.NewServeMux()
-	mux.Handle("GET /{$}", s.page)
-	mux.Handle("GET /assets/{name}", http.FileServerFS(assets))
-	mux.HandleFunc("GET /docs/{name...}", serveManual)
 	s.http = &http.Server{
-		Handler:     &guard{tokenFile: c.TokenFile, log: log, next: mux},
+		Handler:     &guard{tokenFile: c.TokenFile, log: log, next: routes(s.page)},
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
@@ -59,6 +55,15 @@ func Listen(addr string, c conf.Web, source *api.Endpoints, space *history.Space
 		}
 	}()
 	return s, nil
+}
+
+func routes(page http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /{$}", page)
+	mux.Handle("GET /assets/{name}", http.FileServerFS(assets))
+	mux.HandleFunc("GET /docs/{name...}", serveManual)
+	mux.HandleFunc("GET /conf/{name...}", serveExample)
+	return mux
 }
 
 // listen checks the credentials, then opens the port.
@@ -94,6 +99,6 @@ func listen(addr string, c conf.Web, log *slog.Logger) (net.Listener, error) {
 func (s *Server) Close() error {
 	err := s.http.Close()
 	<-s.done
-	s.page.close()
+	s.page.Close()
 	return err
 }

@@ -129,7 +129,11 @@ func TestTokenAndTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
-		if resp.StatusCode != want || resp.Header.Get("Content-Security-Policy") != contentPolicy {
+		policy := contentPolicy
+		if strings.HasSuffix(path, ".svg") {
+			policy = drawingPolicy
+		}
+		if resp.StatusCode != want || resp.Header.Get("Content-Security-Policy") != policy {
 			t.Errorf("%s %s with %q: got %s, %v; want %d and the policy", method, path, secret, resp.Status, resp.Header, want)
 		}
 	}
@@ -140,8 +144,11 @@ func TestTokenAndTLS(t *testing.T) {
 	check("GET", "/docs/recovery.md", "", 401)
 	check("GET", "/docs/recovery.md", token, 200)
 	check("GET", "/docs/", token, 200)
-	check("GET", "/docs/architecture.svg", token, 200)
+	check("GET", "/docs/dev/architecture.svg", token, 200)
 	check("GET", "/docs/docs.go", token, 404)
+	check("GET", "/conf/ansible/hawser.yaml", "", 401)
+	check("GET", "/conf/ansible/hawser.yaml", token, 200)
+	check("GET", "/conf/conf.go", token, 404)
 	check("POST", "/", token, 405)
 	check("GET", "/v1/status", token, 404)
 	writeFile(t, dir, "token", "")

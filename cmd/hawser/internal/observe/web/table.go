@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 )
 
 const (
@@ -20,6 +21,7 @@ type table[T any] struct {
 	Rows  []T
 	More  bool
 	Total int
+	Notes []string // the command's warnings
 }
 
 func tableOf[T any](rows []T) table[T] { return firstRows(rows, maxRows) }
@@ -28,30 +30,15 @@ func firstRows[T any](rows []T, limit int) table[T] {
 	return table[T]{Rows: slices.Clone(rows[:min(len(rows), limit)]), More: len(rows) > limit, Total: len(rows)}
 }
 
-// ranked sorts rows in place, highest rank first, and returns their table.
-func ranked[T any, R cmp.Ordered](rows []T, rank func(T) R) table[T] {
-	slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(rank(b), rank(a)) })
+// rank sorts rows, highest score first.
+func rank[T any, S cmp.Ordered](rows []T, score func(T) S) {
+	slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(score(b), score(a)) })
+}
+
+// ranked sorts rows in place, and returns their table.
+func ranked[T any, S cmp.Ordered](rows []T, score func(T) S) table[T] {
+	rank(rows, score)
 	return tableOf(rows)
-}
-
-type quotaRow struct {
-	api.Quota
-	Fullness float64 // of the nearest limit
-}
-
-func quotaTable(list []api.Quota) table[quotaRow] {
-	var rows []quotaRow
-	for _, q := range list {
-		if q.Kind.HasUsage() {
-			rows = append(rows, quotaRow{q, max(ratio(q.UsedBytes, cmp.Or(q.Size, q.SoftSize)), ratio(q.UsedFiles, cmp.Or(q.Files, q.SoftFiles)))})
-		}
-	}
-	return ranked(rows, func(q quotaRow) float64 {
-		if q.State != api.QuotaOK {
-			return q.Fullness + 1
-		}
-		return q.Fullness
-	})
 }
 
 // A repairRow sums the unfinished moves of a volume.
@@ -83,5 +70,7 @@ func repairTable(list []api.VolumeRepair) table[repairRow] {
 			rows = append(rows, r)
 		}
 	}
-	return ranked(rows, func(r repairRow) uint64 { return r.Total })
+	t := ranked(rows, func(r repairRow) uint64 { return r.Total })
+	t.Notes = listing.RepairNotes(list)
+	return t
 }

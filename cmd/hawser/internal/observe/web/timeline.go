@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -15,7 +16,8 @@ import (
 type timeline struct {
 	source  *api.Endpoints
 	since   time.Time
-	missing int // nodes that did not answer last time
+	missing int              // nodes that did not answer last time
+	nodes   []cluster.NodeID // all that were asked
 	step    time.Duration
 	points  map[int64]sample // by Unix time
 }
@@ -23,25 +25,52 @@ type timeline struct {
 // A sample has each node's rates in one step.
 type sample map[cluster.NodeID]monitor.Rates
 
-func (t *timeline) charts(ctx context.Context) ([]chart, error) {
+// lacking returns those of nodes that have no rates in the step. Such a node may have served
+// clients all the same: a crash loses the points that it has not saved.
+func (s sample) lacking(nodes []cluster.NodeID) []cluster.NodeID {
+	return slices.DeleteFunc(slices.Clone(nodes), func(id cluster.NodeID) bool {
+		_, measured := s[id]
+		return measured
+	})
+}
+
+// A recentPast has the charts of the last hour.
+type recentPast struct {
+	Charts  []chart
+	Lacking []cluster.NodeID // the nodes without which some step is drawn
+}
+
+func (t *timeline) charts(ctx context.Context) (past recentPast, _ error) {
 	now := time.Now()
 	h, err := t.source.History(ctx, t.since)
 	if err != nil {
-		return nil, err
+		return past, err
 	}
 	t.add(h, now)
 	if len(t.points) == 0 {
-		return nil, nil
+		return past, nil
 	}
-	return drawCharts(t.window(now), t.step)
+	samples, lacking := t.window(now), map[cluster.NodeID]bool{}
+	for _, s := range samples {
+		for _, id := range s.lacking(t.nodes) {
+			lacking[id] = lacking[id] || len(s) > 0
+		}
+	}
+	past.Lacking = slices.DeleteFunc(slices.Clone(t.nodes), func(id cluster.NodeID) bool { return !lacking[id] })
+	past.Charts, err = drawCharts(samples, t.nodes, t.step)
+	return past, err
 }
 
 func (t *timeline) add(h monitor.History, now time.Time) {
 	if t.points == nil {
 		t.points = map[int64]sample{}
 	}
-	t.step = h.Step
+	t.step, t.nodes = h.Step, nil
+	for _, m := range h.Missing {
+		t.nodes = append(t.nodes, m.Node)
+	}
 	for _, n := range h.Nodes {
+		t.nodes = append(t.nodes, n.Node)
 		for _, p := range n.Points {
 			at := p.Time.Unix()
 			if t.points[at] == nil {

@@ -1,7 +1,11 @@
 package node
 
 import (
+	"bytes"
+	"compress/gzip"
 	"context"
+	"errors"
+	"fmt"
 	"html"
 	"io"
 	"net/http"
@@ -19,6 +23,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/testutil/browser"
@@ -130,6 +135,37 @@ func browseThrough(t *testing.T, hosts ...string) string {
 	return browse(t, proxy.URL)
 }
 
+func awaitPageText(t *testing.T, c conf.Config, text string) {
+	t.Helper()
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	eventually(t, "the page has "+text, func() bool {
+		resp, err := web.Get("http://" + c.Listen.Web)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		page, err := io.ReadAll(resp.Body)
+		return err == nil && strings.Contains(string(page), text)
+	})
+}
+
+// TestPageForecastsFromSavedHistory starts a node whose file says that its use has grown by an exbibyte in two days.
+func TestPageForecastsFromSavedHistory(t *testing.T) {
+	t.Parallel()
+	c := config(t, "n1")
+	c.Listen.Web, c.Health.DiskTimeout = loopback.Addr(t), patience
+	startSingle(t, c, api.Class{Consistency: "strict", Copies: 1}).stop()
+	var file bytes.Buffer
+	zipper := gzip.NewWriter(&file)
+	fmt.Fprintf(zipper, `{"version": 1, "saved": %q, "space": [{"class": "copies=1", "samples": [{"growth": %d, "watched_ns": %d}]}]}`,
+		time.Now().Format(time.RFC3339), int64(1<<60), 2*history.Day)
+	if err := errors.Join(zipper.Close(), os.WriteFile(filepath.Join(c.Node.Data, history.FileName), file.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	start(t, c)
+	awaitPageText(t, c, "Full within a day")
+}
+
 // TestHistorySurvivesRestart gives a node a point of activity, has its web page record the usable space,
 // and restarts it. The new process must have both that point and that sample.
 func TestHistorySurvivesRestart(t *testing.T) {
@@ -137,16 +173,7 @@ func TestHistorySurvivesRestart(t *testing.T) {
 	c := config(t, "n1")
 	c.Listen.Web, c.Health.DiskTimeout = loopback.Addr(t), patience
 	n := startSingle(t, c, api.Class{Consistency: "strict", Copies: 1})
-	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	eventually(t, "the page shows the capacity", func() bool {
-		resp, err := web.Get("http://" + c.Listen.Web)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer resp.Body.Close()
-		page, err := io.ReadAll(resp.Body)
-		return err == nil && strings.Contains(string(page), "Chart: copies=1")
-	})
+	awaitPageText(t, c, "Chart: copies=1")
 	point := monitor.Point{Time: time.Now().Add(-30 * time.Minute), Read: 42}
 	n.monitor.RestorePoints([]monitor.Point{point})
 	n.stop()
@@ -178,7 +205,7 @@ func TestWebPageInChromium(t *testing.T) {
 	page := "http://admin:" + token + "@" + x.confs[0].Listen.Web
 	awaitSections(t, page, map[string][]string{
 		"health": {"All is well"}, "activity": {"Chart: Throughput"}, "nodes": {"n1", "n2", "n3"}, "disks": {"on n3"}, "volumes": {"main"},
-		"quotas": {"dir" + markup, "of 1.0 GiB"}, "files": {"file" + markup}, "busiest": {"client" + markup}, "clients": {"client" + markup},
+		"quotas": {"dir" + markup, "1.0 GiB"}, "files": {"file" + markup}, "busiest": {"client" + markup}, "clients": {"client" + markup},
 		"locks": {"file" + markup + `\u202e\n`, "client" + markup}, "events": {"hawser started"},
 		"capacity": {"Chart: copies=3", "No forecast yet"},
 	})

@@ -23,14 +23,17 @@ function filterDisks(page) {
     const text = `${name.textContent} ${name.nextElementSibling.textContent}`.toLowerCase();
     name.parentElement.hidden = !words.every((word) => text.includes(word));
   }
+  page.getElementById("no-disk").hidden = !diskFilter.value || page.querySelector("#disk-table tr:not([hidden]) td") !== null;
 }
 
-// Replaces a part, keeping its scroll positions. A part with selected text stays, so that it can be copied.
+// Replaces a part, keeping its scroll positions. A part with selected text stays, so that it can be copied,
+// and is dimmed once it is outdated. Health never stays.
 function update(part, next) {
+  part.removeAttribute("data-paused");
+  if (part.isEqualNode(next)) return;
   const selection = getSelection();
   const selected = !selection.isCollapsed && selection.containsNode(part, true);
-  part.toggleAttribute("data-paused", selected);
-  if (selected || part.isEqualNode(next)) return;
+  if (selected && part.id !== "health") return part.setAttribute("data-paused", "");
   const offsets = [...part.querySelectorAll(".scroll")].map((e) => [e.scrollLeft, e.scrollTop]);
   part.replaceWith(next);
   next.querySelectorAll(".scroll").forEach((e, i) => e.scrollTo(...(offsets[i] ?? [0, 0])));

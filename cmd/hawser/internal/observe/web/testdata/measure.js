@@ -12,6 +12,6 @@ while (texts.nextNode()) {
 const scrolls = (e) => e.scrollWidth > e.clientWidth;
 document.body.dataset.broken = broken.join(" ");
 const halfWidth = innerWidth >= 1200;
-document.body.dataset.scrolls = scrolls(document.documentElement) || (halfWidth && scrolls(document.querySelector("#exports .scroll")));
+document.body.dataset.scrolls = scrolls(document.documentElement) || (halfWidth && [...document.querySelectorAll(":is(#exports, #quotas, #backups) .scroll")].some(scrolls));
 document.body.dataset.runbook = document.querySelector("#health li a").href;
 addEventListener("load", () => (document.body.dataset.chart = document.querySelector("#capacity img").naturalWidth > 0 ? "drawn" : "broken"));

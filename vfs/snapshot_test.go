@@ -207,6 +207,15 @@ func TestPermissionsRecallSnapshotDelegations(t *testing.T) {
 		if next, ok := e.b.Sealed(old); !ok || next == seal {
 			t.Errorf("the next seal is %v, %v; want a new one", next, ok)
 		}
+
+		seal, _ = e.b.Sealed(old)
+		e.a.group.do(t, volume.Create{Dir: cluster.RootIno, Name: "d", Type: cluster.TypeDirectory, Gen: 1})
+		e.a.group.do(t, volume.BeginTraces{})
+		e.a.group.do(t, volume.Rename{FromDir: cluster.RootIno, FromName: "f", ToDir: e.a.view().DirAt("/d"), ToName: "f"})
+		time.Sleep(time.Second)
+		if got := w.seal.Load(); got != seal.Index {
+			t.Errorf("a move has recalled seal %d, want %d", got, seal.Index)
+		}
 	})
 }
 

@@ -44,7 +44,7 @@ func PermissionsOf(a *cluster.Attr) Permissions {
 	return Permissions{a.UID, a.GID, a.Mode, a.ACL, a.Parent}
 }
 
-// EventPermissions reports that an inode has got other Permissions.
+// EventPermissions reports that an inode has got other Permissions, or is in another directory.
 type EventPermissions struct{ Ino cluster.Ino }
 
 // emitPermissions emits EventPermissions if a change of an existing inode affects its Permissions.

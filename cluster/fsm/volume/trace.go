@@ -2,6 +2,7 @@ package volume
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -12,8 +13,8 @@ import (
 // handle leads to no directory. A trace therefore records where a regular file that a snapshot contains
 // has gone. The trace lasts as long as the history has a version of the inode.
 //
-// Once a file is removed, the regular file that takes its name is its successor. An index leads from such
-// a vacated name to the traces, so that they follow each successor that is renamed.
+// Once a file is removed, the regular file that takes its name is its successor. An index leads from
+// the names to the traces, so that they follow each successor that is renamed.
 
 // FeatureTraces is the feature of BeginTraces and of Format.Traces.
 var FeatureTraces = fsm.Feature{Name: "traces of the files in snapshots", Level: cluster.Level11}
@@ -58,17 +59,38 @@ type fate byte
 
 const (
 	fateNamed   fate = iota // the file has a name
-	fateRemoved             // the file has lost its last name, and both names of the trace are in the index
-	fateLost                // a successor has lost that name too, and lives on under an unknown one
+	fateRemoved             // the file has lost its last name
+	fateLost                // a successor has lost that name too, and lives on under an unknown one; the index omits the trace
 )
 
 type trace struct {
-	ino      cluster.Ino
-	snapshot SnapshotID // the newest one when the file lost its first name
-	fate     fate
-	// An editor can rename a file before it removes the file, so the successor can have either name.
-	// The first name is zero while the file has only gained names.
-	first, last fileName
+	ino  cluster.Ino
+	fate fate
+	// names holds the latest names of the file and its successors, newest first, and then zeros. An editor can
+	// rename a file before it removes the file, so the successor can have any of them.
+	names [3]fileName
+}
+
+// note puts f at the index at, unless f is zero or has a lower index. To make room it drops the oldest name
+// that no file has, or else the oldest.
+func (t *trace) note(v View, f fileName, at int) {
+	if f.dir == 0 || slices.Contains(t.names[:at], f) {
+		return
+	}
+	drop := slices.Index(t.names[:], f)
+	for i := len(t.names) - 1; drop < 0 && i >= 0; i-- {
+		if v.fileAt(t.names[i]) == 0 {
+			drop = i
+		}
+	}
+	if drop < 0 {
+		drop = len(t.names) - 1
+	}
+	if drop < at {
+		at--
+	}
+	kept := slices.Delete(slices.Clone(t.names[:]), drop, drop+1)
+	copy(t.names[:], slices.Insert(kept, at, f))
 }
 
 func traceKey(ino cluster.Ino) []byte {
@@ -83,22 +105,20 @@ func vacatedPrefix(f fileName) []byte {
 
 // indexKeys returns the keys that t has in the index of vacated names.
 func (t *trace) indexKeys() (keys [][]byte) {
-	if t.fate != fateRemoved {
-		return nil
-	}
-	keys = append(keys, codec.AppendUint64(vacatedPrefix(t.last), uint64(t.ino)))
-	if t.first != t.last {
-		keys = append(keys, codec.AppendUint64(vacatedPrefix(t.first), uint64(t.ino)))
+	for _, f := range t.names {
+		if t.fate != fateLost && f.dir != 0 {
+			keys = append(keys, codec.AppendUint64(vacatedPrefix(f), uint64(t.ino)))
+		}
 	}
 	return keys
 }
 
 func parseTrace(val []byte) (t trace, ok bool) {
 	d := codec.NewDec(val)
-	t.snapshot = SnapshotID(d.Uvarint32())
 	t.fate = fate(d.Uint8())
-	t.first = fileName{cluster.Ino(d.Uvarint()), d.String(maxString)}
-	t.last = fileName{cluster.Ino(d.Uvarint()), d.String(maxString)}
+	for i := range t.names {
+		t.names[i] = fileName{cluster.Ino(d.Uvarint()), d.String(maxString)}
+	}
 	return t, d.Done() == nil && t.fate <= fateLost
 }
 
@@ -116,12 +136,15 @@ func (t *trace) replace(tx *fsm.Tx, next trace) {
 	if next == *t {
 		return
 	}
+	if latest := next.names[:2]; latest[1].dir != 0 && latest[0].dir != latest[1].dir || next.fate == fateLost {
+		tx.Publish(EventPermissions{Ino: t.ino})
+	}
 	t.unindex(tx)
 	for _, key := range next.indexKeys() {
 		tx.Set(key, nil)
 	}
-	val := append(codec.AppendUvarint(nil, uint64(next.snapshot)), byte(next.fate))
-	for _, f := range []fileName{next.first, next.last} {
+	val := []byte{byte(next.fate)}
+	for _, f := range next.names {
 		val = codec.AppendString(codec.AppendUvarint(val, uint64(f.dir)), f.name)
 	}
 	tx.Set(traceKey(t.ino), val)
@@ -135,20 +158,23 @@ func (t *trace) unindex(tx *fsm.Tx) {
 
 // successor returns the regular file that has one of t's names, and that name.
 func (t *trace) successor(v View) (cluster.Ino, fileName) {
-	for _, f := range []fileName{t.last, t.first} {
-		if e, ok := v.Lookup(f.dir, f.name); ok && e.Type == cluster.TypeRegular {
-			return e.Ino, f
+	for _, f := range t.names {
+		if ino := v.fileAt(f); ino != 0 {
+			return ino, f
 		}
 	}
 	return 0, fileName{}
 }
 
-func (v View) isNameOf(f fileName, ino cluster.Ino) bool {
+// fileAt returns the regular file that has the name f, or 0.
+func (v View) fileAt(f fileName) cluster.Ino {
 	if f.dir == 0 {
-		return false
+		return 0
 	}
-	e, ok := v.Lookup(f.dir, f.name)
-	return ok && e.Ino == ino
+	if e, ok := v.Lookup(f.dir, f.name); ok && e.Type == cluster.TypeRegular {
+		return e.Ino
+	}
+	return 0
 }
 
 // isTraced reports whether a change to the names of n concerns any trace.
@@ -180,31 +206,28 @@ func traceMove(tx *fsm.Tx, n *inode, fromDir *inode, fromName string, toDir *ino
 
 // traceFile updates n's own trace, if a snapshot contains n. One of the names can be zero.
 func traceFile(tx *fsm.Tx, n *inode, from, to fileName) {
-	newest := newestHorizon(tx)
+	v, newest := View{Reader: tx}, newestHorizon(tx)
 	if n.Ino >= newest.nextIno {
+		return
+	}
+	if n.birth >= newest.id && !v.hasOldVersions(n.Ino) { // a mirror has got the file after its snapshots
 		return
 	}
 	old, _ := loadTrace(tx, n.Ino)
 	t := old
-	if t.snapshot < newest.id || t.first.dir == 0 {
-		t.snapshot, t.first = newest.id, from
-	}
-	switch {
-	case t.last != from && View{Reader: tx}.isNameOf(t.last, n.Ino):
-		// The trace stays with another of the file's names, which may outlast this one.
-	case to.dir != 0:
-		t.fate, t.last = fateNamed, to
-	case n.Nlink > 1:
-		t.fate, t.last = fateNamed, from
-	default:
-		t.fate, t.last = fateRemoved, from
+	t.note(v, from, 0)
+	t.note(v, to, 0)
+	t.fate = fateRemoved
+	if to.dir != 0 || n.Nlink > 1 {
+		t.fate = fateNamed
 	}
 	old.replace(tx, t)
 }
 
-// followSuccessor updates the traces whose successor has the name from. A zero to means that the successor
-// keeps only its other names.
+// followSuccessor updates the traces that have the name from, whose file is moving. A zero to means that
+// the file keeps only its other names.
 func followSuccessor(tx *fsm.Tx, from, to fileName) {
+	v := View{Reader: tx}
 	var followers []cluster.Ino
 	prefix := vacatedPrefix(from)
 	tx.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, _ []byte) bool {
@@ -214,12 +237,14 @@ func followSuccessor(tx *fsm.Tx, from, to fileName) {
 	for _, ino := range followers {
 		old, _ := loadTrace(tx, ino)
 		t := old
-		switch _, name := t.successor(View{Reader: tx}); {
-		case name != from:
-		case to.dir == 0:
+		switch _, name := t.successor(v); {
+		case name != from: // the moved file becomes the successor once a backup copy is removed
+			t.note(v, to, slices.Index(t.names[:], from))
+		case to.dir != 0:
+			t.note(v, from, 0)
+			t.note(v, to, 0)
+		case t.fate == fateRemoved:
 			t.fate = fateLost
-		default:
-			t.first, t.last = from, to
 		}
 		old.replace(tx, t)
 	}
@@ -243,8 +268,10 @@ func sweepTrace(tx *fsm.Tx, ino cluster.Ino) {
 
 // Whereabouts is what has become of a file since a snapshot.
 type Whereabouts struct {
-	// Dir is the directory to which the file or its successor has moved, or in which it was removed, or 0.
+	// Dir is the directory that now has the file or its successor, or else the one that had it last, or 0.
 	Dir cluster.Ino
+	// Moved means that the file or a successor has also been in another directory.
+	Moved bool
 	// Successor is the regular file that has taken the file's name, or zero.
 	Successor cluster.Attr
 	// Lost means that a successor may exist under an unknown name.
@@ -261,16 +288,18 @@ func (v View) Whereabouts(ino cluster.Ino) Whereabouts {
 	if _, inTrash := v.Removal(ino); inTrash {
 		n.Nlink--
 	}
+	w := Whereabouts{Dir: t.names[0].dir, Lost: t.fate == fateLost}
 	if t.fate == fateNamed && n.Nlink > 0 {
-		if n.Nlink > 1 || !v.isNameOf(t.last, ino) { // the file has a name that the trace lacks
+		own := slices.IndexFunc(t.names[:], func(f fileName) bool { return v.fileAt(f) == ino })
+		if n.Nlink > 1 || own < 0 { // the file may have a name that the trace lacks
 			return Whereabouts{}
 		}
-		return Whereabouts{Dir: t.last.dir}
-	}
-	w := Whereabouts{Dir: t.last.dir, Lost: t.fate == fateLost}
-	if successor, _ := t.successor(v); successor != 0 {
+		w.Dir = t.names[own].dir
+	} else if successor, name := t.successor(v); successor != 0 {
+		w.Dir = name.dir
 		w.Successor, _ = v.Inode(successor)
 	}
+	w.Moved = slices.ContainsFunc(t.names[:], func(f fileName) bool { return f.dir != 0 && f.dir != w.Dir })
 	return w
 }
 

@@ -428,3 +428,25 @@ func TestTraceFollowsAFileThroughTheTrash(t *testing.T) {
 	want("after freeing", private, w.add(private, "file", cluster.TypeRegular))
 	w.replay()
 }
+
+// A file that returns from the source's trash keeps its number, so in a mirror it looks older than a snapshot that lacks it.
+func TestNoTraceOfAFileThatAMirrorGotLater(t *testing.T) {
+	w := newMetered(t, 0)
+	j, _ := DecodeJob(w.run("", BeginMirror{Job: PutJob{Job: Job{JobKey: JobKey{Type: "test"}}}}))
+	rec, _ := loadRecord(w.view.Reader)
+	for i, name := range []string{"newer", "older"} {
+		ino := cluster.Ino(3 - i)
+		w.must("a", StageUpdates{Fence: j.Fence(), Updates: []Update{
+			{Ino: ino, Kind: UpdateInode, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1}},
+			{Ino: cluster.RootIno, Kind: UpdateEntry, Pos: rec.firstSlot(cluster.RootIno, name), Value: name, Child: ino},
+		}})
+		w.must("", StepMirror{Fence: j.Fence(), To: MirrorPoint{Number: uint64(i + 1)}})
+		if i == 0 {
+			w.snapshot("s")
+		}
+	}
+	w.must("", StepMirror{Fence: j.Fence(), Action: MirrorPromote})
+	w.must("", Rename{FromDir: cluster.RootIno, FromName: "older", ToDir: cluster.RootIno, ToName: "\xff"})
+	w.must("", Rename{FromDir: cluster.RootIno, FromName: "newer", ToDir: cluster.RootIno, ToName: "\xfe"})
+	w.check()
+}

@@ -303,6 +303,45 @@ func TestSnapshotFollowsName(t *testing.T) {
 			replace(r, 0o644)
 			moveByLink(r)
 		}, false},
+		"renamed, saved, then closed": {func(r *rig) {
+			rename(r, "f", "g")
+			r.create("f", 0o644)
+			rename(r, "g", "g~")
+			r.create("g", 0o600)
+			r.ok(procRemove, r.root, "g~")
+		}, false},
+		"closed, and its backup removed after another snapshot": {func(r *rig) {
+			rename(r, "f", "f~")
+			r.create("f", 0o600)
+			r.group.do(volume.CreateSnapshot{Name: "later"})
+			r.ok(procRemove, r.root, "f~")
+		}, false},
+		"closed, and its backup rotated away": {func(r *rig) {
+			rename(r, "f", "1")
+			r.create("f", 0o600)
+			rename(r, "1", "2")
+			rename(r, "2", "3")
+			rename(r, "3", "4")
+			r.ok(procRemove, r.root, "4")
+		}, false},
+		"moved out of reach before its backup is removed": {func(r *rig) {
+			rename(r, "f", "backup")
+			r.create("f", 0o644)
+			rename(r, "backup", "older")
+			saveWithBackup(r)
+			hide(r, "f")
+			r.ok(procRemove, r.root, "older")
+		}, false},
+		"saved with a backup in a private directory": {func(r *rig) {
+			hide(r, "f")
+			r.create("f", 0o644)
+			r.ok(procRemove, r.lookup(r.root, "private"), "f")
+		}, true},
+		"renamed, then moved out of reach as a link": {func(r *rig) {
+			rename(r, "f", "g")
+			rename(r, "g", "f")
+			moveByLink(r)
+		}, false},
 		"a new link removed": {func(r *rig) {
 			r.ok(procLink, r.lookup(r.root, "f"), r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
 			r.ok(procRemove, r.lookup(r.root, "private"), "f")
@@ -322,10 +361,11 @@ func TestSnapshotFollowsName(t *testing.T) {
 			r.wantReader("another user", 2, old, c.reads)
 			r.wantReader("the owner", 1, old, true)
 
-			id := r.file(old).Snapshot
-			r.group.do(volume.DeleteSnapshot{ID: id}, volume.SweepSnapshot{ID: id})
-			dir := volume.View{Reader: r.group.Reader()}.Whereabouts(f.Ino).Dir
-			equal(t, "the traced directory after the sweep", dir, 0)
+			view := volume.View{Reader: r.group.Reader()}
+			for _, s := range view.Snapshots() {
+				r.group.do(volume.DeleteSnapshot{ID: s.ID}, volume.SweepSnapshot{ID: s.ID})
+			}
+			equal(t, "the traced directory after the sweep", view.Whereabouts(f.Ino).Dir, 0)
 		})
 	}
 }
@@ -346,6 +386,23 @@ func TestSnapshotFollowsChown(t *testing.T) {
 	equal(t, "the ctime has moved", after != before, true)
 	r.ok(procSetattr, f, withSize(1), 0)
 	equal(t, "the ctime after a change of the live data", r.attr(old).Ctime, after)
+}
+
+// A client keeps a refusal too, so the ctime must also move when the file comes back.
+func TestSnapshotShowsMove(t *testing.T) {
+	r := newRig(t)
+	r.create("f", 0o644)
+	private := r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	old := r.walk(r.root, ".snapshot/s/f")
+	before := r.attr(old).Ctime
+	r.ok(procRename, r.root, "f", r.root, "g")
+	equal(t, "the ctime after a rename within the directory", r.attr(old).Ctime, before)
+	r.ok(procRename, r.root, "g", private, "f")
+	hidden := r.attr(old).Ctime
+	equal(t, "the ctime has moved with the file", hidden != before, true)
+	r.ok(procRename, private, "f", r.root, "f")
+	equal(t, "the ctime has moved with the file's return", r.attr(old).Ctime != hidden, true)
 }
 
 func TestInternalSnapshotsAreForRoot(t *testing.T) {

@@ -60,10 +60,10 @@ func TestRemovalAndUndoLeaveTraces(t *testing.T) {
 
 	_, err = trash.RemoveTree(ctx, api.RemoveTreeRequest{FilePath: name})
 	wantError(t, err, "")
-	removedIn, _ := v.View().Whereabouts(file)
+	removedIn := v.View().Whereabouts(file).Dir
 	_, err = trash.UndoRemoval(ctx, api.RemovalRequest{FilePath: name, To: new(api.NewFilePath("/main/private/f"))})
 	wantError(t, err, "")
-	if restoredIn, _ := v.View().Whereabouts(file); removedIn != cluster.RootIno || restoredIn != private.Ino {
+	if restoredIn := v.View().Whereabouts(file).Dir; removedIn != cluster.RootIno || restoredIn != private.Ino {
 		t.Errorf("the trace has led to directory %d, and then to %d", removedIn, restoredIn)
 	}
 }

@@ -286,6 +286,7 @@ func (w *world) measureImport() {
 	w.try("", RecordSums{Blobs: []BlobSums{{Blob: w.shared.ID}}})
 	file := Update{Ino: w.big, Kind: UpdateInode, Attr: cluster.Attr{Gen: 1, Type: cluster.TypeRegular, Nlink: 1}}
 	w.try("create", Extract{Fence: pass.Fence, Action: ExtractCreate, Dir: w.dir, Name: "new", Update: file})
+	w.try("", ExtractFiles{Fence: pass.Fence, Files: []MigrationStep{{Name: "whole", Attr: file.Attr}}, Dirs: []cluster.Ino{w.dir}})
 	w.try("finish", Extract{Fence: pass.Fence, Action: ExtractFinish, Update: file})
 	j, _ := w.view.Job(pass.Fence.JobKey)
 	w.try("", DeleteJob{JobKey: j.JobKey, ID: j.ID})

@@ -46,6 +46,13 @@ func extractCharge(_ View, body []byte) cluster.Ino {
 	return cmp.Or(c.Dir, c.Update.Ino)
 }
 
+func extractFilesCharge(_ View, body []byte) cluster.Ino {
+	if dirs := decodeBody[ExtractFiles](body).Dirs; len(dirs) > 0 {
+		return dirs[0]
+	}
+	return 0
+}
+
 // charge is the charged inode of the inner command.
 func (unwrap innerCommand) charge(v View, body []byte) cluster.Ino {
 	inner := unwrap(body)

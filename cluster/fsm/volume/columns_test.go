@@ -302,6 +302,7 @@ func TestChargedInode(t *testing.T) {
 			Extract{Dir: dir, Update: Update{UpdateKey: UpdateKey{Ino: 9, Kind: UpdateInode}}},
 			ImportObjects{Root: dir},
 			Migrate{Dir: dir},
+			ExtractFiles{Files: make([]MigrationStep, 1), Dirs: []cluster.Ino{dir}},
 			BeginRestore{Source: file, Dir: dir},
 			AdvanceRestore{ID: restore},
 			StepRestore{ID: restore},

@@ -42,7 +42,7 @@ func (c StageUpdates) AppendTo(dst []byte) []byte {
 	for i := range c.Updates {
 		dst = c.Updates[i].AppendTo(dst)
 	}
-	return dst
+	return optionSharesBlobs.appendIf(dst, c.SharesBlobs)
 }
 
 func (c *StageUpdates) decode(d *codec.Dec) {
@@ -50,6 +50,7 @@ func (c *StageUpdates) decode(d *codec.Dec) {
 	for n := d.Count(minUpdate); n > 0 && d.Err() == nil; n-- {
 		c.Updates = append(c.Updates, DecodeUpdate(d))
 	}
+	c.SharesBlobs = optionSharesBlobs.take(d)
 }
 
 // Kind returns KindStepMirror.

@@ -9,6 +9,7 @@ type option byte
 const (
 	optionAside         option = 'h'
 	optionDated         option = 'a'
+	optionSharesBlobs   option = 'b'
 	optionOneOrder      option = 'o'
 	optionFreesQuota    option = 'q'
 	optionReplaced      option = 'r'

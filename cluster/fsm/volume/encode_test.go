@@ -63,6 +63,9 @@ var examples = []struct {
 		{MigrateUpdate, "\xff", 3, 4, true, cluster.Attr{Type: 1, Mode: 5}, "t", []Xattr{{"x", "y"}}, SourceMark{6, 7, RecentCopy}, []NewExtent{{Off: 8, Len: 9, Blob: 1, BlobOff: 2}}, ""},
 		{Action: MigrateMove, Name: "to", Ino: 4, From: "\xfe", Source: SourceMark{6, 7, SettledCopy}},
 	}}, decodeAs[Migrate]()},
+	{ExtractFiles{Fence: JobFence{JobKey{"t", "n"}, 1}, Blobs: []NewBlob{{1, 2, 3, 4, 5}}, Dirs: []cluster.Ino{2}, Files: []MigrationStep{
+		{Name: "\xff", Attr: cluster.Attr{Type: 1, Mode: 5}, Xattrs: []Xattr{{"x", "y"}}, Extents: []NewExtent{{Off: 8, Len: 9, Blob: 1, BlobOff: 2}}},
+	}}, decodeAs[ExtractFiles]()},
 	{MigrateResult{1, 2}, resultAs(DecodeMigrateResult)},
 	{DeleteEntries{SpecFence{JobKey{"t", "n"}, 1}, CausePurge, "t", "r", 2, "/p", 3, 4, DeletionTerms{5, true, 6}, []DoomedEntry{{"a/\xff", 7, 8, 9}}, Usage{}, false, false}, decodeAs[DeleteEntries]()},
 	{RestartAges{[]cluster.Ino{1, 2}}, decodeAs[RestartAges]()},

@@ -1,6 +1,8 @@
 package volume
 
 import (
+	"cmp"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
@@ -126,4 +128,64 @@ func (c *Extract) publish(tx *fsm.Tx, env *fsm.Envelope) cluster.Errno {
 	}
 	_, errno := applyRemove(tx, env, &Remove{Dir: c.Dir, Name: c.Staging}, nil)
 	return errno
+}
+
+// FeatureSharedRestores covers ExtractFiles and StageUpdates.SharesBlobs.
+var FeatureSharedRestores = fsm.Feature{Name: "restores that share blobs among files", Level: cluster.Level11}
+
+// ExtractFiles does the work of Extract for several whole files at once. It creates them as Migrate
+// does, but marks none as a copy, so that no migration takes it for its own. It fails as Extract does.
+type ExtractFiles struct {
+	Fence JobFence
+	Blobs []NewBlob       // as in Migrate
+	Files []MigrationStep // with MigrateCreate, and without Old, Shared and Source
+	Dirs  []cluster.Ino   // of each file
+}
+
+// Kind returns KindExtractFiles.
+func (ExtractFiles) Kind() fsm.Kind { return KindExtractFiles }
+
+// AppendTo appends the command's encoding to dst.
+func (c ExtractFiles) AppendTo(dst []byte) []byte {
+	dst = codec.AppendUvarint(appendNewBlobs(c.Fence.appendTo(dst), c.Blobs), uint64(len(c.Files)))
+	for i := range c.Files {
+		dst = c.Files[i].AppendTo(codec.AppendUvarint(dst, uint64(c.Dirs[i])))
+	}
+	return dst
+}
+
+func (c *ExtractFiles) decode(d *codec.Dec) {
+	c.Fence.decode(d)
+	c.Blobs = decodeNewBlobs(d)
+	if n := decodeMigrationCount(d); n > 0 {
+		c.Files, c.Dirs = make([]MigrationStep, n), make([]cluster.Ino, n)
+	}
+	for i := range c.Files {
+		c.Dirs[i] = cluster.Ino(d.Uvarint())
+		c.Files[i].decode(d)
+	}
+}
+
+func applyExtractFiles(tx *fsm.Tx, env *fsm.Envelope, c *ExtractFiles, dst []byte) ([]byte, cluster.Errno) {
+	if !c.Fence.holds(tx) {
+		return dst, cluster.ECONFLICT
+	}
+	m := migration{Migrate: &Migrate{Blobs: c.Blobs}, tx: tx, mapper: beginMap(tx, &inode{})}
+	defer m.mapper.abandon()
+	if errno := m.enterBlobs(env); errno != cluster.OK {
+		return dst, errno
+	}
+	for i, s := range c.Files {
+		if s.Action != MigrateCreate {
+			return dst, cluster.EINVAL
+		}
+		m.Dir, s.Source.State = c.Dirs[i], SettledCopy
+		n, errno := m.create(&s)
+		if errno = cmp.Or(tx.Refusal(), errno); errno != cluster.OK {
+			return dst, errno
+		}
+		n.copied = copyMark{}
+		storeInode(tx, &n)
+	}
+	return dst, m.mapper.led.settle()
 }

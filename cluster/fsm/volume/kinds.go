@@ -99,7 +99,8 @@ const (
 	KindStepMirror    fsm.Kind = 108
 	KindMigrate       fsm.Kind = 109 | byteNames
 	KindForgetNotes   fsm.Kind = 110
-	// 111 is free.
+	KindExtractFiles  fsm.Kind = 111 | byteNames
+
 	KindDetachUnit       fsm.Kind = 112
 	KindReattachUnit     fsm.Kind = 113
 	KindReclaimUnit      fsm.Kind = 114

@@ -151,16 +151,10 @@ func applyMigrate(tx *fsm.Tx, env *fsm.Envelope, c *Migrate, dst []byte) ([]byte
 	if !ok {
 		return dst, cluster.ECONFLICT
 	}
-	w, _ := tx.Writer(env.Writer)
-	for i := range c.Blobs {
-		if errno := checkNewBlob(tx, &w, &c.Blobs[i]); errno != cluster.OK {
-			return dst, errno
-		}
-	}
 	m := migration{c, tx, job, beginMap(tx, &inode{})}
 	defer m.mapper.abandon()
-	if !m.mapper.led.enter(c.Blobs) {
-		return dst, cluster.EINVAL
+	if errno := m.enterBlobs(env); errno != cluster.OK {
+		return dst, errno
 	}
 	result := MigrateResult{Index: tx.Index()}
 	for i := range c.Steps {
@@ -180,6 +174,20 @@ func applyMigrate(tx *fsm.Tx, env *fsm.Envelope, c *Migrate, dst []byte) ([]byte
 		return dst, errno
 	}
 	return result.AppendTo(dst), cluster.OK
+}
+
+// enterBlobs checks the command's new blobs, and lets its files refer to them.
+func (m *migration) enterBlobs(env *fsm.Envelope) cluster.Errno {
+	w, _ := m.tx.Writer(env.Writer)
+	for i := range m.Blobs {
+		if errno := checkNewBlob(m.tx, &w, &m.Blobs[i]); errno != cluster.OK {
+			return errno
+		}
+	}
+	if !m.mapper.led.enter(m.Blobs) {
+		return cluster.EINVAL
+	}
+	return cluster.OK
 }
 
 // step runs s, and returns the inode that it has stored.

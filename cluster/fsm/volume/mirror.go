@@ -3,6 +3,7 @@ package volume
 import (
 	"bytes"
 	"math"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -59,6 +60,8 @@ type BeginMirror struct {
 type StageUpdates struct {
 	Fence   JobFence
 	Updates []Update
+	// SharesBlobs lets several of the updates name one blob, unless that is in a remote.
+	SharesBlobs bool
 }
 
 // A MirrorAction is what a StepMirror does.
@@ -156,6 +159,7 @@ func applyStageUpdates(tx *fsm.Tx, env *fsm.Envelope, c *StageUpdates, dst []byt
 	case !level6Rules(tx):
 		budget = math.MaxInt
 	}
+	var committed []NewBlob // that later updates may share
 	for i := range c.Updates {
 		u := &c.Updates[i]
 		if w.ID == 0 || !u.valid(tx) {
@@ -164,7 +168,12 @@ func applyStageUpdates(tx *fsm.Tx, env *fsm.Envelope, c *StageUpdates, dst []byt
 		if u.WholeClass && !wantSets(tx, u.Attr.Class) {
 			return dst, cluster.ENOSPC
 		}
-		errno, done := u.pinBlob(tx, &w), false
+		sharable := c.SharesBlobs && len(u.Blobs) == 1 && u.Object == nil
+		again := sharable && slices.Contains(committed, u.Blobs[0])
+		if sharable && !again {
+			committed = append(committed, u.Blobs[0])
+		}
+		errno, done := u.pinBlob(tx, &w, again), false
 		for errno == cluster.OK && !done && budget > 0 && u.phase() == phaseContents {
 			done, errno = u.apply(tx)
 			budget -= u.replaced

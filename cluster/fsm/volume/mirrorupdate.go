@@ -120,20 +120,25 @@ func (u *Update) invalidExtent(x NewExtent) bool {
 }
 
 // pinBlob commits the update's blob with a reference like a snapshot's, so that garbage
-// collection, repair and scrub need no special case.
-func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer) cluster.Errno {
+// collection, repair and scrub need no special case. again means that this command has
+// already committed the blob, which then only gains a reference.
+func (u *Update) pinBlob(tx *fsm.Tx, w *fsm.Writer, again bool) cluster.Errno {
 	if len(u.Blobs) == 0 {
 		return cluster.OK
 	}
 	if u.Object != nil {
 		return u.pinObject(tx, w)
 	}
-	if errno := checkNewBlob(tx, w, &u.Blobs[0]); errno != cluster.OK {
-		return errno
+	pin := ledgerEntry{id: u.Blobs[0].ID, ino: u.Ino, history: 1}
+	if !again {
+		pin.fresh = &u.Blobs[0]
+		if errno := checkNewBlob(tx, w, pin.fresh); errno != cluster.OK {
+			return errno
+		}
 	}
 	var led ledger
 	led.begin(tx, cluster.Class{})
-	led.append(ledgerEntry{id: u.Blobs[0].ID, fresh: &u.Blobs[0], ino: u.Ino, history: 1})
+	led.append(pin)
 	return led.settle()
 }
 

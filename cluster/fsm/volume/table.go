@@ -136,9 +136,10 @@ func commandRows() [256]row {
 		KindStageUpdates: {command(applyStageUpdates), grows, unscoped, rootCharge},
 		KindStepMirror:   {command(applyStepMirror), prepaid, unscoped, rootCharge},
 
-		KindExtract:     {command(applyExtract), grows, unscoped, extractCharge},
-		KindStepAudit:   {command(applyStepAudit), exempt, noInodes, uncharged},
-		KindReviewBlobs: {command(applyReviewBlobs), exempt, noInodes, uncharged},
+		KindExtract:      {command(applyExtract), grows, unscoped, extractCharge},
+		KindExtractFiles: {command(applyExtractFiles).needs(FeatureSharedRestores), grows, unscoped, extractFilesCharge},
+		KindStepAudit:    {command(applyStepAudit), exempt, noInodes, uncharged},
+		KindReviewBlobs:  {command(applyReviewBlobs), exempt, noInodes, uncharged},
 
 		KindPinJunction:   {command(applyPinJunction), exempt, unscoped, uncharged},
 		KindUnpinJunction: {command(applyUnpinJunction), noGrowth, unscoped, uncharged},

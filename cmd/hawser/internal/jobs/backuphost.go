@@ -36,6 +36,8 @@ func (j *Jobs) newBackupHost(v *member.Volume, writer *vfs.Job) *backupHost {
 	return &backupHost{Job: writer, Mover: mover, jobs: j, v: v}
 }
 
+func (h *backupHost) Level() cluster.Level { return h.jobs.cfg.Member.Level() }
+
 func (h *backupHost) Remotes() (map[string]cluster.RemoteID, error) {
 	r, err := h.jobs.cfg.Member.Registry()
 	if err != nil {

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 )
 
 // A copier writes the selected records into the staging directory.
@@ -26,6 +28,7 @@ type copied struct {
 	*selected
 	ino      cluster.Ino // in the volume
 	contents []*record
+	whole    bool // one command has created it with its contents and attributes
 }
 
 func (x *copier) run(ctx context.Context, selection iter.Seq2[*selected, error]) error {
@@ -74,25 +77,32 @@ func (x *copier) copyBatch(ctx context.Context, batch []*selected) error {
 	return x.save(ctx)
 }
 
-// createAll creates the directories in order, and then the files and their links.
+// createAll creates the directories, and then the files and their links.
 func (x *copier) createAll(ctx context.Context, inodes []*copied) error {
-	var files, again []*copied
-	for _, n := range inodes {
+	var dirs, files, small, again []*copied
+	for i, n := range inodes {
 		switch {
 		case n.ino != 0:
 		case n.again:
 			again = append(again, n)
-		case n.Attr.Type != cluster.TypeDirectory:
-			files = append(files, n)
+		case n.Attr.Type == cluster.TypeDirectory:
+			dirs = append(dirs, n)
 		default:
-			if err := x.createOne(ctx, n); err != nil {
-				return err
+			files = append(files, n)
+			if n.Attr.Size <= sharedblob.MaxSize && i < len(inodes)-1 { // the next batch may continue the last file
+				small = append(small, n)
 			}
-			x.made[n.Ino], x.dirs = n.ino, append(x.dirs, n.update())
-			x.progress.Files++
 		}
 	}
-	if err := inParallel(ctx, len(files), func(ctx context.Context, i int) error { return x.createOne(ctx, files[i]) }); err != nil {
+	if err := x.createDirs(ctx, dirs); err != nil {
+		return err
+	}
+	if x.sharesBlobs() {
+		if err := x.createSmall(ctx, small); err != nil {
+			return err
+		}
+	}
+	if err := x.createEach(ctx, files); err != nil {
 		return err
 	}
 	for _, n := range files {
@@ -100,7 +110,113 @@ func (x *copier) createAll(ctx context.Context, inodes []*copied) error {
 			x.made[n.Ino] = n.ino
 		}
 	}
-	return inParallel(ctx, len(again), func(ctx context.Context, i int) error { return x.createOne(ctx, again[i]) })
+	return x.createEach(ctx, again)
+}
+
+// createDirs creates directories, each of which comes after its parent. Each round takes all whose parents exist.
+func (x *copier) createDirs(ctx context.Context, dirs []*copied) error {
+	for len(dirs) > 0 {
+		var ready, later []*copied
+		for i, n := range dirs {
+			if i == 0 || x.made[n.places[0].dir] != 0 {
+				ready = append(ready, n)
+			} else {
+				later = append(later, n)
+			}
+		}
+		if err := x.createEach(ctx, ready); err != nil {
+			return err
+		}
+		for _, n := range ready {
+			x.made[n.Ino], x.dirs = n.ino, append(x.dirs, n.update())
+			x.progress.Files++
+		}
+		dirs = later
+	}
+	return nil
+}
+
+// createSmall creates small files under their first names, many in each command and blob.
+// It leaves out those that an earlier attempt has begun.
+func (x *copier) createSmall(ctx context.Context, files []*copied) error {
+	var contents []*record
+	files = slices.DeleteFunc(files, func(n *copied) bool {
+		_, begun := x.Volume.View().Lookup(x.made[n.places[0].dir], n.places[0].name)
+		return begun
+	})
+	for _, n := range files {
+		contents = append(contents, n.contents...)
+	}
+	if err := x.fetchTarget(ctx, contents); err != nil {
+		return err
+	}
+	var commands []*fileBatch
+	for _, n := range files {
+		dir, _ := x.Volume.View().Inode(x.made[n.places[0].dir])
+		step := n.step()
+		if len(commands) == 0 || !commands[len(commands)-1].add(&dir, &step) {
+			commands = append(commands, &fileBatch{class: dir.Class})
+			commands[len(commands)-1].add(&dir, &step)
+		}
+		n.whole = true
+	}
+	return inParallel(ctx, len(commands), func(ctx context.Context, i int) error { return x.commitFiles(ctx, commands[i]) })
+}
+
+// step returns the step that creates a small file from its fetched contents.
+func (n *copied) step() volume.MigrationStep {
+	s := volume.MigrationStep{Action: volume.MigrateCreate, Name: n.places[0].name, Attr: n.Attr, Target: n.Value}
+	s.Attr.Gen = newGeneration()
+	for _, r := range n.contents {
+		if r.Kind == volume.UpdateXattr {
+			s.Xattrs = append(s.Xattrs, volume.Xattr{Name: r.Xattr, Value: r.Value})
+		}
+		for _, p := range r.pieces {
+			if !p.hole {
+				s.Extents = append(s.Extents, volume.NewExtent{Off: r.Pos + uint64(p.off), Len: p.len, Bytes: p.data})
+			}
+		}
+	}
+	return s
+}
+
+// A fileBatch collects the small files of one command.
+type fileBatch struct {
+	volume.ExtractFiles
+	class            cluster.Class // which the files inherit
+	data, attributes int           // bytes
+}
+
+// add adds a file of a directory, and reports whether it has fitted. The first always fits.
+func (b *fileBatch) add(dir *cluster.Attr, s *volume.MigrationStep) bool {
+	data, attributes := b.data+sharedblob.DataBytes(s.Extents), b.attributes+sharedblob.AttributeBytes(s)
+	full := len(b.Files) == sharedblob.MaxFiles || data > b.class.Unit.Blob() || attributes > sharedblob.MaxAttributes
+	if len(b.Files) > 0 && (full || dir.Class != b.class) {
+		return false
+	}
+	b.Files, b.Dirs = append(b.Files, *s), append(b.Dirs, dir.Ino)
+	b.data, b.attributes = data, attributes
+	return true
+}
+
+func (x *copier) commitFiles(ctx context.Context, b *fileBatch) (err error) {
+	b.Blobs, err = sharedblob.StoreSteps(b.Files, func(data [][]byte) (volume.NewBlob, error) {
+		// Any number that varies spreads the blobs over the stores.
+		return x.putBlob(ctx, placing{Class: b.class}, &volume.Update{Ino: cluster.Ino(b.Files[0].Attr.Gen)}, data)
+	})
+	if err != nil {
+		return err
+	}
+	b.Fence = x.task.run.Job().Fence()
+	if _, err := x.Writer.Propose(ctx, b.ExtractFiles, b.Blobs); err != nil {
+		return err
+	}
+	x.wrote.Store(true)
+	return nil
+}
+
+func (x *copier) createEach(ctx context.Context, inodes []*copied) error {
+	return inParallel(ctx, len(inodes), func(ctx context.Context, i int) error { return x.createOne(ctx, inodes[i]) })
 }
 
 func (x *copier) createOne(ctx context.Context, n *copied) (err error) {
@@ -134,7 +250,8 @@ func (x *copier) fill(ctx context.Context, inodes []*copied) error {
 	for _, n := range inodes {
 		for _, r := range n.contents {
 			r.Ino = n.ino
-			if r.count(&x.progress); !x.has(r) {
+			r.count(&x.progress)
+			if !n.whole && !x.has(r) {
 				wanted = append(wanted, r)
 			}
 		}
@@ -176,7 +293,10 @@ func (x *copier) write(ctx context.Context, r *record) error {
 		updates = splitChunk(r, uint32(a.Class.Unit.Blob()))
 	}
 	for _, u := range updates {
-		err := x.storeData(ctx, placing{Class: a.Class}, &u)
+		var err error
+		if sharedblob.DataBytes(u.Extents) > cluster.MaxInline {
+			err = x.storeData(ctx, &blobGroup{to: placing{Class: a.Class}, updates: []*volume.Update{&u}})
+		}
 		if err == nil {
 			_, err = x.proposeExtract(ctx, volume.Extract{Action: volume.ExtractContents, Update: u})
 		}
@@ -189,7 +309,7 @@ func (x *copier) write(ctx context.Context, r *record) error {
 }
 
 func (x *copier) finish(ctx context.Context, n *copied) error {
-	if n.again || n.Attr.Type == cluster.TypeDirectory {
+	if n.again || n.whole || n.Attr.Type == cluster.TypeDirectory {
 		return nil
 	}
 	return x.setAttributes(ctx, n.update())

@@ -191,13 +191,15 @@ func (t *task) removeStagingQuota(ctx context.Context) error {
 	return t.Volume.Commit(ctx, volume.RemoveQuota{Target: target})
 }
 
+func newGeneration() uint32 { return rand.Uint32() | 1 }
+
 // createInode returns the inode of an entry, and creates it from an inode's record if there is none.
 func (t *task) createInode(ctx context.Context, dir cluster.Ino, name string, r *record) (cluster.Ino, error) {
 	if e, ok := t.Volume.View().Lookup(dir, name); ok {
 		return e.Ino, nil
 	}
 	u := r.Update
-	u.Kind, u.Attr.Gen = volume.UpdateInode, rand.Uint32()|1
+	u.Kind, u.Attr.Gen = volume.UpdateInode, newGeneration()
 	body, err := t.proposeExtract(ctx, volume.Extract{Action: volume.ExtractCreate, Dir: dir, Name: name, Update: u})
 	if err != nil {
 		return 0, err

@@ -103,8 +103,9 @@ func TestExtractResumesAfterEachCommand(t *testing.T) {
 	var committed atomic.Int64
 	eachCommand := func(b fsm.Body) bool {
 		c, ok := b.(volume.Extract)
-		committed.Add(int64(len(c.Update.Blobs)))
-		return ok
+		batch, batched := b.(volume.ExtractFiles)
+		committed.Add(int64(len(c.Update.Blobs) + len(batch.Blobs)))
+		return ok || batched
 	}
 	for attempts := 0; d.runUntil(TypeExtract, eachCommand); attempts++ {
 		if d.lookup("copy") != 0 {

@@ -9,6 +9,8 @@ import (
 
 // A Host is the cluster around a Worker's volume.
 type Host interface {
+	// Level returns the cluster's feature level.
+	Level() cluster.Level
 	// Remotes returns the ids of the cluster's remotes by name.
 	Remotes() (map[string]cluster.RemoteID, error)
 	// Exports returns the exports of the volume's directories, and that of "/". The second

@@ -19,17 +19,19 @@ type testHost struct {
 	rules   Rules // to save, or restored
 	unfit   []Form
 	paused  bool
+	level   cluster.Level
 	awaited []Form
 
 	mu       sync.Mutex
-	settled  map[cluster.Ino][]Form // of each blob
-	offsets  map[uint64]bool        // of those blobs
-	uploaded int                    // bytes
+	settled  map[cluster.Ino][]Form  // of each blob
+	forms    map[cluster.BlobID]Form // of the settled blobs
+	offsets  map[uint64]bool         // of those blobs
+	uploaded int                     // bytes
 }
 
 // newHost gives a site a new host, whose remote "lake" has an id.
 func (s *site) newHost(lake cluster.RemoteID) *testHost {
-	h := &testHost{site: s, remotes: map[string]cluster.RemoteID{"lake": lake}, settled: map[cluster.Ino][]Form{}, offsets: map[uint64]bool{}}
+	h := &testHost{site: s, level: cluster.NewestLevel, remotes: map[string]cluster.RemoteID{"lake": lake}, settled: map[cluster.Ino][]Form{}, offsets: map[uint64]bool{}, forms: map[cluster.BlobID]Form{}}
 	s.Host = h
 	return h
 }
@@ -41,6 +43,7 @@ func (s *site) restoreWith(number uint64, req SettingsRequest) {
 	must(s.repo().Restore(s.t.Context(), s, Options{Backup: number}, &req))
 }
 
+func (h *testHost) Level() cluster.Level                { return h.level }
 func (h *testHost) Rules() Rules                        { return h.rules }
 func (h *testHost) AwaitSets(_ context.Context, f Form) { h.awaited = append(h.awaited, f) }
 
@@ -81,7 +84,9 @@ func (h *testHost) PutSettled(ctx context.Context, c cluster.Class, ino cluster.
 	defer h.mu.Unlock()
 	h.settled[ino] = append(h.settled[ino], FormOf(c))
 	h.offsets[off] = true
-	return h.site.PutData(ctx, c, ino, off, data)
+	blob, err := h.site.PutData(ctx, c, ino, off, data)
+	h.forms[blob.ID] = FormOf(c)
+	return blob, err
 }
 
 func (h *testHost) Upload(ctx context.Context, remote cluster.RemoteID, data []byte) (volume.Offload, error) {

@@ -124,15 +124,15 @@ func (p *placer) prepareSets(ctx context.Context, r *record) error {
 	return nil
 }
 
-// putBlob stores the data of an update as one blob.
-func (t *task) putBlob(ctx context.Context, to placing, u *volume.Update, data []byte) (volume.NewBlob, error) {
+// putBlob stores one blob. u is the first update that will name it, and the only one if the blob is cold.
+func (t *task) putBlob(ctx context.Context, to placing, u *volume.Update, data [][]byte) (volume.NewBlob, error) {
 	switch {
 	case to.Ino == 0:
-		return t.Writer.PutData(ctx, to.Class, u.Ino, u.Pos, [][]byte{data})
+		return t.Writer.PutData(ctx, to.Class, u.Ino, u.Pos, data)
 	case !to.Cold:
-		return t.Host.PutSettled(ctx, to.Class, u.Ino, u.Pos, [][]byte{data})
+		return t.Host.PutSettled(ctx, to.Class, u.Ino, u.Pos, data)
 	}
-	upload, err := t.Host.Upload(ctx, to.Class.Remote, data)
+	upload, err := t.Host.Upload(ctx, to.Class.Remote, slices.Concat(data...))
 	if err != nil {
 		return volume.NewBlob{}, err
 	}

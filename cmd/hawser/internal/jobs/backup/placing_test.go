@@ -63,7 +63,17 @@ func TestFilesAreRestoredInTheirClasses(t *testing.T) {
 				t.Errorf("the data of inode %d was stored as %v", ino, forms)
 			}
 		}
-		if len(h.settled) != 72 || h.settled[young] == nil || h.settled[cold] != nil || len(h.settled[moved]) < 2 {
+		stored := func(a cluster.Attr) bool { // files of one class share blobs
+			d.View().Extents(a.Ino, 0, a.Size, func(e *volume.Extent) bool {
+				if form, ok := h.forms[e.Blob]; a.Ino != cold && (!ok || form != FormOf(a.Class)) {
+					t.Errorf("the blob of inode %d was stored as %v", a.Ino, form)
+				}
+				return true
+			})
+			return true
+		}
+		d.View().InodesFrom(0, stored)
+		if h.settled[young] == nil || h.settled[cold] != nil || len(h.settled[moved]) < 2 {
 			t.Errorf("the disks got the data of these inodes: %v", h.settled)
 		}
 		if u := d.View().RemoteUsage(); len(u) != 1 || u[0].Remote != 7 || u[0].Offloaded != 300_000 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 )
 
 // A command ends with the update that reaches one of these bounds.
@@ -16,6 +17,9 @@ const (
 	commandBytes = cluster.MaxCommand / 2
 	commandItems = 1024 // updates and extents
 )
+
+// storedUpdateBytes is what an update counts against commandBytes if its data goes to a blob.
+const storedUpdateBytes = 512
 
 // stage downloads a batch, stores its data and commits its updates. The cursor advances over
 // the records that are staged, also if others fail.
@@ -87,16 +91,69 @@ func (t *task) admitTrash(ctx context.Context) error {
 
 // commitUpdates stores the data of updates and stages them. It returns how many are staged.
 func (t *task) commitUpdates(ctx context.Context, updates []volume.Update, placings []placing) (staged int, err error) {
-	err = inParallel(ctx, len(updates), func(ctx context.Context, i int) error { return t.storeData(ctx, placings[i], &updates[i]) })
-	for err == nil && len(updates) > 0 {
-		n := commandLen(updates)
-		if _, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: updates[:n]}, blobsOf(updates[:n])); err == nil {
-			staged += n
+	// A standby cannot pack, so a shared blob would keep all its space there until its last file is gone.
+	shares := t.sharesBlobs() && !t.spec.Follow
+	commands, groups := planCommands(updates, placings, shares)
+	err = inParallel(ctx, len(groups), func(ctx context.Context, i int) error { return t.storeData(ctx, groups[i]) })
+	for _, c := range commands {
+		if err != nil {
+			t.Writer.Abandon(blobsOf(c))
+			continue
 		}
-		updates = updates[n:]
+		_, err = t.Writer.Propose(ctx, volume.StageUpdates{Fence: t.run.Job().Fence(), Updates: c, SharesBlobs: shares}, blobsOf(c))
+		if err == nil {
+			staged += len(c)
+		}
 	}
-	t.Writer.Abandon(blobsOf(updates))
 	return staged, err
+}
+
+// sharesBlobs reports whether all nodes can restore several files into one blob.
+func (t *task) sharesBlobs() bool { return volume.FeatureSharedRestores.Check(t.Host.Level()) == nil }
+
+// A blobGroup has the updates of one command whose data goes into one blob.
+type blobGroup struct {
+	to      placing
+	updates []*volume.Update
+	size    int // bytes
+}
+
+// planCommands divides updates into commands, and groups those whose data does not stay inline.
+// If shares is set, the small files of a command and class share blobs.
+func planCommands(updates []volume.Update, placings []placing, shares bool) (commands [][]volume.Update, groups []*blobGroup) {
+	open := map[cluster.Class]*blobGroup{}
+	var buf []byte
+	first, size, items := 0, 0, 0
+	for i := range updates {
+		u, to := &updates[i], placings[i]
+		n, unit := sharedblob.DataBytes(u.Extents), to.Class.Unit.Blob()
+		small := u.Pos == 0 && n > volume.InlineLimit && n <= sharedblob.MaxSize && n < unit
+		switch {
+		case small && shares && !to.Cold:
+			g := open[to.Class]
+			if g == nil || g.size+n > unit {
+				g = &blobGroup{to: to}
+				open[to.Class] = g
+				groups = append(groups, g)
+			}
+			g.updates = append(g.updates, u)
+			g.size += n
+			size += storedUpdateBytes
+		case n > cluster.MaxInline:
+			groups = append(groups, &blobGroup{to: to, updates: []*volume.Update{u}})
+			size += storedUpdateBytes
+		default:
+			buf = u.AppendTo(buf[:0])
+			size += len(buf)
+		}
+		items += 1 + len(u.Extents)
+		if size >= commandBytes || items >= commandItems || i == len(updates)-1 {
+			commands = append(commands, updates[first:i+1])
+			first, size, items = i+1, 0, 0
+			clear(open)
+		}
+	}
+	return commands, groups
 }
 
 // splitChunk returns an update for each stripe unit that r changes, with all data inline.
@@ -119,51 +176,30 @@ func splitChunk(r *record, unit uint32) (updates []volume.Update) {
 	return updates
 }
 
-// storeData moves an update's data to a blob, unless it is small enough to stay inline.
-func (t *task) storeData(ctx context.Context, to placing, u *volume.Update) error {
-	var data [][]byte
-	size := 0
-	for _, e := range u.Extents {
-		data, size = append(data, e.Bytes), size+len(e.Bytes)
+// storeData moves the data of a group's updates to a new blob.
+func (t *task) storeData(ctx context.Context, g *blobGroup) error {
+	var files []*[]volume.NewExtent
+	for _, u := range g.updates {
+		files = append(files, &u.Extents)
 	}
-	if size <= cluster.MaxInline {
-		return nil
-	}
-	if len(data) > 1 {
-		data = [][]byte{slices.Concat(data...)}
-	}
-	blob, err := t.putBlob(ctx, to, u, data[0])
+	blob, err := sharedblob.Store(files, func(data [][]byte) (volume.NewBlob, error) { return t.putBlob(ctx, g.to, g.updates[0], data) })
 	if err != nil {
 		return err
 	}
-	extents, blobOff := u.Extents, uint32(0)
-	u.Blobs, u.Extents = []volume.NewBlob{blob}, nil
-	for _, e := range extents {
-		if e.Bytes != nil {
-			e.Blob, e.BlobOff, e.Bytes, blobOff = blob.ID, blobOff, nil, blobOff+e.Len
-		}
-		if i := len(u.Extents) - 1; i >= 0 && u.Extents[i].Blob == e.Blob && u.Extents[i].Off+uint64(u.Extents[i].Len) == e.Off {
-			u.Extents[i].Len += e.Len
-		} else {
-			u.Extents = append(u.Extents, e)
-		}
+	for _, u := range g.updates {
+		u.Blobs = []volume.NewBlob{blob}
 	}
 	return nil
 }
 
-// commandLen returns how many updates the next command takes.
-func commandLen(updates []volume.Update) (n int) {
-	var buf []byte
-	for size, items := 0, 0; n < len(updates) && size < commandBytes && items < commandItems; n++ {
-		buf = updates[n].AppendTo(buf[:0])
-		size, items = size+len(buf), items+1+len(updates[n].Extents)
-	}
-	return n
-}
-
+// blobsOf returns each blob of the updates once.
 func blobsOf(updates []volume.Update) (blobs []volume.NewBlob) {
 	for i := range updates {
-		blobs = append(blobs, updates[i].Blobs...)
+		for _, b := range updates[i].Blobs {
+			if !slices.Contains(blobs, b) {
+				blobs = append(blobs, b)
+			}
+		}
 	}
 	return blobs
 }

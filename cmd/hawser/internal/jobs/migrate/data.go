@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 )
 
 // zeroBlock is the smallest run of zeros that becomes a hole.
@@ -35,52 +36,24 @@ func extentsOf(data []byte, off uint64, sparse bool) (extents []volume.NewExtent
 	return extents, total
 }
 
-// staysInline reports whether a step's data belongs in the metadata, where packing would leave it too.
-func staysInline(s *volume.MigrationStep) bool {
-	return s.Action == volume.MigrateCreate && s.Attr.Size <= volume.InlineLimit
-}
-
 // storeData puts the data of all steps into one blob, unless there is too little. It returns a copy
 // of c that refers to the blob.
-func (w *worker) storeData(ctx context.Context, c volume.Migrate) (volume.Migrate, error) {
-	var data [][]byte
-	size := 0
-	for i := range c.Steps {
-		for _, x := range c.Steps[i].Extents {
-			if !staysInline(&c.Steps[i]) {
-				data, size = append(data, x.Bytes), size+len(x.Bytes)
-			}
+func (w *worker) storeData(ctx context.Context, c volume.Migrate) (_ volume.Migrate, err error) {
+	c.Steps = slices.Clone(c.Steps)
+	c.Blobs, err = sharedblob.StoreSteps(c.Steps, func(data [][]byte) (volume.NewBlob, error) {
+		// New files have the class of their directory. Any number that varies spreads their blobs over the stores.
+		first := &c.Steps[0]
+		owner, stripe, off := c.Dir, cluster.Ino(first.Attr.Gen), uint64(0)
+		if first.Action == volume.MigrateWrite {
+			owner, stripe, off = first.Ino, first.Ino, first.Extents[0].Off
 		}
-	}
-	if size <= cluster.MaxInline {
-		return c, nil
-	}
-	// New files have the class of their directory. Any number that varies spreads their blobs over the stores.
-	first := &c.Steps[0]
-	owner, stripe, off := c.Dir, cluster.Ino(first.Attr.Gen), uint64(0)
-	if first.Action == volume.MigrateWrite {
-		owner, stripe, off = first.Ino, first.Ino, first.Extents[0].Off
-	}
-	a, exists := w.Volume.View().Inode(owner)
-	if !exists {
-		return c, inVolume(cluster.ESTALE)
-	}
-	blob, err := w.Writer.PutData(ctx, a.Class, stripe, off, data)
-	if err != nil {
-		return c, err
-	}
-	c.Blobs, c.Steps = []volume.NewBlob{blob}, slices.Clone(c.Steps)
-	at := uint32(0)
-	for i := range c.Steps {
-		if s := &c.Steps[i]; !staysInline(s) {
-			s.Extents = slices.Clone(s.Extents)
-			for j, x := range s.Extents {
-				s.Extents[j] = volume.NewExtent{Off: x.Off, Len: x.Len, Blob: blob.ID, BlobOff: at}
-				at += x.Len
-			}
+		a, exists := w.Volume.View().Inode(owner)
+		if !exists {
+			return volume.NewBlob{}, inVolume(cluster.ESTALE)
 		}
-	}
-	return c, nil
+		return w.Writer.PutData(ctx, a.Class, stripe, off, data)
+	})
+	return c, err
 }
 
 // nextStored returns the offset of the first data of a copy at or after off, or source.NoData.

@@ -10,14 +10,14 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 	"github.com/hawserfs/hawser/datastore/bufpool"
 )
 
 const (
-	smallFile  = 1 << 20   // the largest file that is copied in a batch
-	batchFiles = 128       // keeps each command short, because clients wait while it is applied
-	batchBytes = 256 << 10 // of attributes, beyond which a batch takes another command
-	putRetries = 6         // while replica sets change, or blobs move under a reader
+	smallFile  = sharedblob.MaxSize // the largest file that is copied in a batch
+	batchFiles = sharedblob.MaxFiles
+	putRetries = 6 // while replica sets change, or blobs move under a reader
 )
 
 // A Writer stores a volume's data. See vfs.Job.
@@ -135,11 +135,7 @@ type change struct {
 
 func (c *change) attributeBytes() (n int) {
 	for i := range c.steps {
-		s := &c.steps[i]
-		n += len(s.Target) + len(s.Attr.ACL)
-		for _, x := range s.Xattrs {
-			n += len(x.Name) + len(x.Value) + 4
-		}
+		n += sharedblob.AttributeBytes(&c.steps[i])
 	}
 	return n
 }
@@ -175,7 +171,7 @@ func (w *worker) copyFiles(ctx context.Context, dir source.File, t *Task, outcom
 			if len(c.steps)+len(c.notes) == 0 {
 				continue
 			}
-			if size += c.attributeBytes(); size > batchBytes {
+			if size += c.attributeBytes(); size > sharedblob.MaxAttributes {
 				if err := w.commitChanges(ctx, t.Dir, string(t.Path), batch); err != nil {
 					return err
 				}

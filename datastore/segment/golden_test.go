@@ -61,11 +61,11 @@ func TestGolden(t *testing.T) {
 			continue
 		}
 		mustHave(t, s, n)
-		b, err := a.Read(key(n))
-		if err != nil || !bytes.Equal(b.Data, content(n)) {
+		got := make([]byte, len(content(n)))
+		err := a.ReadAt(key(n), anyRecord, got, 0)
+		if err != nil || !bytes.Equal(got, content(n)) {
 			t.Errorf("salvaged blob %d: %v", n, err)
 		}
-		b.Release()
 	}
 	if s.Usage().Blobs != 7 {
 		t.Errorf("%d blobs", s.Usage().Blobs)

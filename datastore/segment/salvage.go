@@ -169,38 +169,49 @@ func (s *Salvage) Blobs() int { return len(s.records) }
 // Has reports whether a record of the blob was found, even a corrupt one.
 func (s *Salvage) Has(key cluster.BlobKey) bool { return len(s.records[key]) > 0 }
 
-// Read reads and verifies a whole blob. It returns ENOBLOB if the blob was not found, and
-// ECORRUPT or EIO if none of its records is readable.
-func (s *Salvage) Read(key cluster.BlobKey) (Blocks, error) {
+// ReadAt fills dst from an offset of a blob, and verifies the blocks that it reads. It uses only
+// the records that matches accepts. It returns ENOBLOB if there is none, and ECORRUPT or EIO
+// if that range is readable in none.
+func (s *Salvage) ReadAt(key cluster.BlobKey, matches func(Info) bool, dst []byte, off uint32) error {
 	err := error(cluster.ENOBLOB)
 	for _, c := range s.records[key] {
-		var b Blocks
-		if b, err = s.read(c); err == nil {
-			return b, nil
+		if !matches(c.rec.info) || uint64(off)+uint64(len(dst)) > uint64(c.rec.info.Len) {
+			continue
+		}
+		if err = s.readAt(c, dst, int(off)); err == nil {
+			break
 		}
 	}
-	return Blocks{}, err
+	return err
 }
 
-func (s *Salvage) read(c salvaged) (Blocks, error) {
+func (s *Salvage) readAt(c salvaged, dst []byte, off int) error {
+	info := &c.rec.info
 	f, err := s.files.get(c.file)
 	if err != nil {
-		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", c.rec.info.Key.Blob, err, cluster.EIO)
+		return fmt.Errorf("segment: blob %v: %w: %w", info.Key.Blob, err, cluster.EIO)
 	}
 	defer f.drop()
-	buf := bufpool.Get(int(c.rec.head) + int(c.rec.info.Len))
-	if err := readFullAt(f, buf.B, c.rec.off); err != nil {
-		buf.Release()
-		return Blocks{}, fmt.Errorf("segment: blob %v: %w: %w", c.rec.info.Key.Blob, err, cluster.EIO)
+	first, end := off/checksum.Block, checksum.Count(off+len(dst))
+	from, to := first*checksum.Block, min(end*checksum.Block, int(info.Len))
+	head, blocks := bufpool.Get(int(c.rec.head)), dst
+	defer head.Release()
+	if to-from != len(dst) {
+		buf := bufpool.Get(to - from)
+		defer buf.Release()
+		blocks = buf.B
+	}
+	if err := cmp.Or(readFullAt(f, head.B, c.rec.off), readFullAt(f, blocks, c.rec.off+c.rec.head+int64(from))); err != nil {
+		return fmt.Errorf("segment: blob %v: %w: %w", info.Key.Blob, err, cluster.EIO)
 	}
 	var r record
-	sums, ok := r.decode(buf.B[:c.rec.head], &s.uuid, c.rec.seg, c.rec.off)
-	data := buf.B[c.rec.head:]
-	if !ok || sums.Verify(data) >= 0 || checksum.Sums(sums).Whole(len(data)) != r.info.CRC {
-		buf.Release()
-		return Blocks{}, fmt.Errorf("segment: blob %v is corrupt: %w", c.rec.info.Key.Blob, cluster.ECORRUPT)
+	sums, ok := r.decode(head.B, &s.uuid, c.rec.seg, c.rec.off)
+	intact := ok && r.info == *info && sums.Whole(int(info.Len)) == info.CRC
+	if !intact || sums[checksum.Size(from):checksum.Size(to)].Verify(blocks) >= 0 {
+		return fmt.Errorf("segment: blob %v is corrupt: %w", info.Key.Blob, cluster.ECORRUPT)
 	}
-	return NewBlocks(0, r.info.Len, data, sums, buf), nil
+	copy(dst, blocks[off-from:])
+	return nil
 }
 
 // Close closes the segments.

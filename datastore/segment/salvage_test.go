@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/datastore/checksum"
 )
 
 func salvage(t *testing.T, fs vfs.FS) *Salvage {
@@ -47,14 +48,14 @@ func TestSalvage(t *testing.T) {
 		}
 		a := salvage(t, mem)
 		for n := range 60 {
-			b, err := a.Read(key(n))
+			got := make([]byte, len(content(n)))
+			err := a.ReadAt(key(n), anyRecord, got, 0)
 			switch {
 			case n == 7 && errors.Is(err, cluster.ECORRUPT) && a.Has(key(n)):
 			case n == 9 && err == cluster.ENOBLOB && !a.Has(key(n)):
-			case n == 7 || n == 9 || err != nil || !bytes.Equal(b.Data, content(n)):
+			case n == 7 || n == 9 || err != nil || !bytes.Equal(got, content(n)):
 				t.Errorf("blob %d: %v", n, err)
 			}
-			b.Release()
 		}
 	}
 	if names, err := mem.List("/disk"); err != nil || strings.Contains(strings.Join(names, " "), "idx") {
@@ -71,3 +72,32 @@ func TestSalvageNothing(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// TestSalvageReadsRanges damages the middle of a blob. Exactly the ranges that touch that block must fail.
+func TestSalvageReadsRanges(t *testing.T) {
+	n := 0
+	for len(content(n)) <= 4*checksum.Block {
+		n++
+	}
+	mem, want := vfs.NewMem(), content(n)
+	s := open(t, mem)
+	mustPut(t, s, n)
+	damage(t, s, mem, n, false)
+	mustClose(t, s)
+	a, bad := salvage(t, mem), len(want)/2/checksum.Block
+	for off := 0; off < len(want); off += checksum.Block / 4 {
+		for _, size := range []int{1, checksum.Block, checksum.Block + 1} {
+			got := make([]byte, min(size, len(want)-off))
+			err := a.ReadAt(key(n), anyRecord, got, uint32(off))
+			touches := off/checksum.Block <= bad && bad <= (off+len(got)-1)/checksum.Block
+			if touches != errors.Is(err, cluster.ECORRUPT) || !touches && !bytes.Equal(got, want[off:][:len(got)]) {
+				t.Errorf("%d bytes at %d: got other bytes, or the error %v", len(got), off, err)
+			}
+		}
+	}
+	if err := a.ReadAt(key(n), func(Info) bool { return false }, make([]byte, 1), 0); !errors.Is(err, cluster.ENOBLOB) {
+		t.Errorf("without a matching record, got %v", err)
+	}
+}
+
+func anyRecord(Info) bool { return true }

@@ -3,6 +3,10 @@ package offline
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -11,89 +15,157 @@ import (
 	"github.com/hawserfs/hawser/datastore/segment"
 )
 
+const (
+	cachedBlobs = 16      // that are kept in memory, because they can only be verified as a whole
+	knownBlobs  = 1 << 18 // whose shards' checksums are kept
+)
+
+// A blobCache serves the blobReaders of several volumes. It is safe for concurrent use.
+type blobCache struct {
+	whole *lru.Cache[cluster.BlobKey, func() ([]byte, error)]
+	// shardSums has the CRC of each data shard of the coded blobs that have matched the volume's metadata.
+	shardSums *lru.Cache[cluster.BlobKey, []uint32]
+}
+
+func newBlobCache() (c blobCache) {
+	c.whole, _ = lru.New[cluster.BlobKey, func() ([]byte, error)](cachedBlobs) // only a size below 1 fails
+	c.shardSums, _ = lru.New[cluster.BlobKey, []uint32](knownBlobs)
+	return c
+}
+
 // A blobReader reads and verifies a volume's blobs from salvaged disks.
 type blobReader struct {
 	view    volume.View
 	group   cluster.GroupID
 	stores  []*segment.Salvage
 	objects *objectReader
+	cache   blobCache
 }
 
-// read reads a blob from the first disk that has an intact copy.
-func (x *blobReader) read(id cluster.BlobID) (segment.Blocks, error) {
-	b, ok := x.view.Blob(id)
-	if !ok {
-		return segment.Blocks{}, errors.New("has no record in the volume")
+// readExtent fills dst, which has the length of e. Many small files can share a blob, so it reads only their part if it can.
+func (x *blobReader) readExtent(e *volume.Extent, dst []byte) error {
+	if e.Blob == 0 {
+		copy(dst, e.Bytes)
+		return nil
 	}
-	switch b.Kind {
-	case volume.Copies:
-	case volume.Coded:
-		return x.decode(b)
-	case volume.Offloaded, volume.Imported:
-		return x.objects.read(x.view, &b)
-	default:
-		return segment.Blocks{}, fmt.Errorf("has unsupported kind %d", b.Kind)
+	b, ok := x.view.Blob(e.Blob)
+	switch {
+	case !ok:
+		return errors.New("has no record in the volume")
+	case uint64(e.BlobOff)+uint64(e.Len) > uint64(b.Len):
+		return fmt.Errorf("has %d bytes, and the file refers to %d+%d", b.Len, e.BlobOff, e.Len)
+	case b.Kind == volume.Copies:
+		return x.readStored(&b, 0, func(i segment.Info) bool { return i.Len == b.Len && i.CRC == b.CRC }, dst, e.BlobOff)
+	case b.Kind == volume.Coded && x.readShards(&b, dst, e.BlobOff):
+		return nil
 	}
-	key := cluster.BlobKey{Group: x.group, Blob: b.Stored}
+	data, err := x.whole(&b)
+	if err == nil {
+		copy(dst, data[e.BlobOff:])
+	}
+	return err
+}
+
+// readStored reads from the first disk on which a range of a blob, or of a shard, is intact.
+func (x *blobReader) readStored(b *volume.Blob, shard int, matches func(segment.Info) bool, dst []byte, off uint32) error {
+	key := cluster.BlobKey{Group: x.group, Blob: b.Stored, Shard: uint8(shard)}
 	why := errors.New("is on none of the disks")
 	for _, s := range x.stores {
 		if !s.Has(key) {
 			continue
 		}
-		blocks, err := s.Read(key)
-		switch {
-		case err != nil:
-			why = fmt.Errorf("is unreadable: %w", err)
-		case blocks.Len != b.Len || blocks.Sums.Whole(len(blocks.Data)) != b.CRC:
-			why = fmt.Errorf("does not match the volume's metadata: %d bytes", blocks.Len)
-			blocks.Release()
+		switch err := s.ReadAt(key, matches, dst, off); {
+		case err == nil:
+			return nil
+		case errors.Is(err, cluster.ENOBLOB):
+			why = errors.New("does not match the volume's metadata")
 		default:
-			return blocks, nil
+			why = fmt.Errorf("is unreadable: %w", err)
 		}
 	}
-	return segment.Blocks{}, why
+	return why
+}
+
+// readShards reads a range of a coded blob from its data shards, and reports whether it has.
+// The volume has no checksum of a shard, so this works only after decode has verified the blob.
+func (x *blobReader) readShards(b *volume.Blob, dst []byte, off uint32) bool {
+	key := cluster.BlobKey{Group: x.group, Blob: b.ID}
+	sums, known := x.cache.shardSums.Get(key)
+	if !known || x.cache.whole.Contains(key) {
+		return false
+	}
+	size := cluster.Code{K: uint8(len(sums))}.ShardLen(b.Len)
+	for len(dst) > 0 {
+		shard, n := int(off/size), min(uint32(len(dst)), size-off%size)
+		matches := func(i segment.Info) bool { return i.Len == size && i.CRC == sums[shard] }
+		if x.readStored(b, shard+1, matches, dst[:n], off%size) != nil {
+			return false
+		}
+		dst, off = dst[n:], off+n
+	}
+	return true
+}
+
+// whole returns all of a coded or remote blob. The caller must not change it.
+func (x *blobReader) whole(b *volume.Blob) ([]byte, error) {
+	key := cluster.BlobKey{Group: x.group, Blob: b.ID}
+	load := sync.OnceValues(func() ([]byte, error) {
+		switch b.Kind {
+		case volume.Coded:
+			return x.decode(b)
+		case volume.Offloaded, volume.Imported:
+			return x.objects.read(x.view, b)
+		}
+		return nil, fmt.Errorf("has unsupported kind %d", b.Kind)
+	})
+	if earlier, ok, _ := x.cache.whole.PeekOrAdd(key, load); ok {
+		load = earlier
+	}
+	data, err := load()
+	if err != nil {
+		x.cache.whole.Remove(key) // a failing disk may succeed on retry
+	}
+	return data, err
 }
 
 // decode reconstructs an erasure-coded blob from the shards on the disks.
-func (x *blobReader) decode(b volume.Blob) (segment.Blocks, error) {
+func (x *blobReader) decode(b *volume.Blob) ([]byte, error) {
 	set, ok := x.view.ReplicaSet(b.Set)
 	if !ok || !set.Code.Valid() {
-		return segment.Blocks{}, fmt.Errorf("refers to missing replica set %d", b.Set)
+		return nil, fmt.Errorf("refers to missing replica set %d", b.Set)
 	}
-	size := int(set.Code.ShardLen(b.Len))
+	k, size := int(set.Code.K), int(set.Code.ShardLen(b.Len))
+	data := make([]byte, k*size)
 	shards, made := make([][]byte, set.Code.Shards()), make([][]byte, set.Code.Shards())
 	have := 0
-	for i := range shards {
-		for _, s := range x.stores {
-			r, err := s.Read(cluster.BlobKey{Group: x.group, Blob: b.Stored, Shard: uint8(i + 1)})
-			if err == nil && len(r.Data) == size {
-				defer r.Release()
-				shards[i] = r.Data
-				have++
-				break
-			}
-			r.Release()
+	for i := 0; i < len(shards) && have < k; i++ {
+		var shard []byte
+		if i < k {
+			shard = data[i*size:][:size:size]
+		} else {
+			shard = make([]byte, size)
 		}
-		if shards[i] == nil && i < int(set.Code.K) {
-			made[i] = make([]byte, size)
+		switch err := x.readStored(b, i+1, func(i segment.Info) bool { return int(i.Len) == size }, shard, 0); {
+		case err == nil:
+			shards[i] = shard
+			have++
+		case i < k:
+			made[i] = shard
 		}
 	}
-	if have < int(set.Code.K) {
-		return segment.Blocks{}, fmt.Errorf("has %d shards on the disks, and %d are needed", have, set.Code.K)
+	if have < k {
+		return nil, fmt.Errorf("has %d shards on the disks, and %d are needed", have, k)
 	}
 	if err := erasure.Reconstruct(set.Code, shards, made); err != nil {
-		return segment.Blocks{}, err
+		return nil, err
 	}
-	data := make([]byte, 0, int(set.Code.K)*size)
-	for i := range int(set.Code.K) {
-		if shards[i] == nil {
-			shards[i] = made[i]
-		}
-		data = append(data, shards[i]...)
+	if checksum.Sum(data[:b.Len]) != b.CRC {
+		return nil, errors.New("does not match the volume's metadata after reconstruction from shards")
 	}
-	data = data[:b.Len]
-	if checksum.Sum(data) != b.CRC {
-		return segment.Blocks{}, errors.New("does not match the volume's metadata after reconstruction from shards")
+	var sums []uint32
+	for shard := range slices.Chunk(data, size) {
+		sums = append(sums, checksum.Sum(shard))
 	}
-	return segment.NewBlocks(0, b.Len, data, nil, nil), nil
+	x.cache.shardSums.Add(cluster.BlobKey{Group: x.group, Blob: b.ID}, sums)
+	return data[:b.Len], nil
 }

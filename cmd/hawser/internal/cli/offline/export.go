@@ -75,7 +75,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 			to = filepath.Join(to, info.Title())
 		}
 		x := &exporter{
-			ctx: ctx, blobReader: blobReader{view, info.ID, o.scanned, o.objects}, usage: usage, to: to, scratch: o.scratch, sum: &sum,
+			ctx: ctx, blobReader: o.blobsOf(view, info.ID), usage: usage, to: to, scratch: o.scratch, sum: &sum,
 			report: report, progress: progress, links: map[cluster.Ino]string{},
 		}
 		if req.Volume != "" {

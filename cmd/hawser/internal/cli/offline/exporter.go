@@ -19,7 +19,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/segment"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/treewalk"
@@ -299,34 +299,19 @@ func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, e
 	if err := f.Truncate(int64(a.Size)); err != nil {
 		return 0, err
 	}
-	var blob cluster.BlobID
-	var held segment.Blocks
-	var why error
-	defer func() { held.Release() }()
 	x.view.Extents(a.Ino, 0, ^uint64(0), func(e *volume.Extent) bool {
 		if err = x.ctx.Err(); err != nil {
 			return false
 		}
-		p := e.Bytes
-		if e.Blob != 0 {
-			if e.Blob != blob {
-				held.Release()
-				blob = e.Blob
-				held, why = x.read(e.Blob)
-			}
-			switch {
-			case why == nil && uint64(e.BlobOff)+uint64(e.Len) > uint64(len(held.Data)):
-				why = fmt.Errorf("has %d bytes, and the file refers to %d+%d", len(held.Data), e.BlobOff, e.Len)
-				fallthrough
-			case why != nil:
-				x.lack("%s: bytes %d to %d are missing: blob %v %v", path, e.Off, e.End(), e.Blob, why)
-				lost += uint64(e.Len)
-				return true
-			}
-			p = held.Data[e.BlobOff:][:e.Len]
+		buf := bufpool.Get(int(e.Len))
+		defer buf.Release()
+		if why := x.readExtent(e, buf.B); why != nil {
+			x.lack("%s: bytes %d to %d are missing: blob %v %v", path, e.Off, e.End(), e.Blob, why)
+			lost += uint64(e.Len)
+			return true
 		}
-		_, err = f.WriteAt(p, int64(e.Off))
-		x.sum.Bytes += uint64(len(p))
+		_, err = f.WriteAt(buf.B, int64(e.Off))
+		x.sum.Bytes += uint64(e.Len)
 		x.reportProgress()
 		return err == nil
 	})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/datastore/segment"
 	"github.com/hawserfs/hawser/vfs/tier"
 )
 
@@ -30,12 +29,12 @@ type outage struct {
 	until time.Time
 }
 
-func (r *objectReader) read(view volume.View, b *volume.Blob) (segment.Blocks, error) {
+func (r *objectReader) read(view volume.View, b *volume.Blob) ([]byte, error) {
 	r.mu.Lock()
 	last := r.outages[b.Remote]
 	r.mu.Unlock()
 	if time.Now().Before(last.until) {
-		return segment.Blocks{}, fmt.Errorf("is in a remote that has just failed: %w", last.err)
+		return nil, fmt.Errorf("is in a remote that has just failed: %w", last.err)
 	}
 	data := make([]byte, b.Len)
 	err := tier.Reader{Open: r.open}.Read(r.ctx, view, 0, b.ID, 0, data)
@@ -45,7 +44,7 @@ func (r *objectReader) read(view volume.View, b *volume.Blob) (segment.Blocks, e
 		r.mu.Unlock()
 	}
 	if err != nil {
-		return segment.Blocks{}, fmt.Errorf("is unreadable in its remote: %w", err)
+		return nil, fmt.Errorf("is unreadable in its remote: %w", err)
 	}
-	return segment.NewBlocks(0, b.Len, data, nil, nil), nil
+	return data, nil
 }

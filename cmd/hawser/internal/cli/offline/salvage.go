@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/remotes"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/disk"
@@ -25,12 +26,13 @@ type salvage struct {
 	registry func() (registry.View, error) // loaded when it is first needed
 	remotes  *remotes.Pool
 	objects  *objectReader
+	cache    blobCache
 }
 
 // openSalvage locks the data directories, recreates scratch, and scans the disks.
 // It reports and skips unreadable disks.
 func openSalvage(ctx context.Context, data, disks []string, spare SpareSecrets, scratch string, report, progress func(string)) (_ *salvage, err error) {
-	s := &salvage{log: slog.New(slog.DiscardHandler)}
+	s := &salvage{log: slog.New(slog.DiscardHandler), cache: newBlobCache()}
 	s.registry = sync.OnceValues(func() (registry.View, error) {
 		zero, err := s.salvaged(ctx, data, cluster.ClusterGroup, registry.New, report)
 		if err != nil {
@@ -78,6 +80,10 @@ func openSalvage(ctx context.Context, data, disks []string, spare SpareSecrets, 
 		s.scanned = append(s.scanned, disk)
 	}
 	return s, nil
+}
+
+func (s *salvage) blobsOf(view volume.View, id cluster.GroupID) blobReader {
+	return blobReader{view, id, s.scanned, s.objects, s.cache}
 }
 
 func (s *salvage) close() error {

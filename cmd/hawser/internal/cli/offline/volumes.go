@@ -1,22 +1,15 @@
 package offline
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
-
-	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
-
-// cachedBlobs is the number of blobs kept in memory. A blob is verified as a whole, but read in parts.
-const cachedBlobs = 16
 
 // An OpenRequest selects volumes of stopped nodes.
 type OpenRequest struct {
@@ -36,7 +29,6 @@ type Volume struct {
 	View volume.View
 
 	blobs blobReader
-	cache *lru.Cache[cluster.BlobKey, func() ([]byte, error)]
 }
 
 // WithVolumes opens volumes as Export does, and calls use. It reports and skips unreadable
@@ -55,10 +47,6 @@ func WithVolumes(ctx context.Context, req OpenRequest, report, progress func(str
 	if err != nil {
 		return err
 	}
-	cache, err := lru.New[cluster.BlobKey, func() ([]byte, error)](cachedBlobs)
-	if err != nil {
-		return err
-	}
 	var volumes []*Volume
 	for _, info := range infos {
 		if info.ID == cluster.ClusterGroup {
@@ -74,7 +62,7 @@ func WithVolumes(ctx context.Context, req OpenRequest, report, progress func(str
 			continue
 		}
 		view := volume.View{Reader: m.Reader()}
-		volumes = append(volumes, &Volume{info.ID, info.Title(), view, blobReader{view, info.ID, s.scanned, s.objects}, cache})
+		volumes = append(volumes, &Volume{info.ID, info.Title(), view, s.blobsOf(view, info.ID)})
 	}
 	if len(volumes) == 0 {
 		return errors.New("no readable volume: add the data directory of another node")
@@ -90,37 +78,11 @@ func (v *Volume) ReadFull(ino cluster.Ino, p []byte, off uint64) (err error) {
 	}
 	clear(p)
 	v.View.Extents(ino, off, off+uint64(len(p)), func(e *volume.Extent) bool {
-		var data []byte
-		if data, err = v.extent(e); err != nil {
+		if err = v.blobs.readExtent(e, p[e.Off-off:][:e.Len]); err != nil {
 			err = fmt.Errorf("volume %s, inode %d: bytes %d to %d are missing: blob %v %w", v.Name, ino, e.Off, e.End(), e.Blob, err)
 			return false
 		}
-		copy(p[e.Off-off:], data)
 		return true
 	})
 	return err
-}
-
-func (v *Volume) extent(e *volume.Extent) ([]byte, error) {
-	if e.Blob == 0 {
-		return e.Bytes, nil
-	}
-	key := cluster.BlobKey{Group: v.ID, Blob: e.Blob}
-	load := sync.OnceValues(func() ([]byte, error) {
-		b, err := v.blobs.read(key.Blob)
-		defer b.Release()
-		return bytes.Clone(b.Data), err
-	})
-	if earlier, ok, _ := v.cache.PeekOrAdd(key, load); ok {
-		load = earlier
-	}
-	data, err := load()
-	if err != nil {
-		v.cache.Remove(key) // a failing disk may succeed on retry
-		return nil, err
-	}
-	if uint64(e.BlobOff)+uint64(e.Len) > uint64(len(data)) {
-		return nil, fmt.Errorf("has %d bytes, and the file refers to %d+%d", len(data), e.BlobOff, e.Len)
-	}
-	return data[e.BlobOff:][:e.Len], nil
 }

@@ -36,8 +36,5 @@ func (b *Backoff) Next() time.Duration {
 // Sleep waits for the next delay. It returns false if ctx ends first.
 func (b *Backoff) Sleep(ctx context.Context) bool { return Sleep(ctx, b.Next()) }
 
-// AtMax reports whether the next delay is Max.
-func (b *Backoff) AtMax() bool { return b.Delay(b.used) == b.Max }
-
 // Reset makes First the next delay.
 func (b *Backoff) Reset() { b.used = 0 }

@@ -20,10 +20,7 @@ func TestBackoffDelays(t *testing.T) {
 	} {
 		for range 2 {
 			var got []time.Duration
-			for _, want := range c.want {
-				if c.AtMax() != (want == c.Max) {
-					t.Errorf("%+v: AtMax is %t before a delay of %d", c.Backoff, c.AtMax(), want)
-				}
+			for range c.want {
 				got = append(got, c.Next())
 			}
 			if !slices.Equal(got, c.want) {

@@ -160,17 +160,26 @@ func (c *call) warn(text string) {
 	}
 }
 
-// pollBackoff spaces the requests that follow a background job.
-var pollBackoff = wait.Backoff{First: 50 * time.Millisecond, Max: time.Second}
+// A jobPoll spaces the requests that follow a background job.
+type jobPoll struct{ begun, shown time.Time }
+
+func newJobPoll() *jobPoll { return &jobPoll{begun: time.Now(), shown: time.Now()} }
+
+// pause waits for a twentieth of the time so far, so that a short job is not reported much later
+// than it ends. It first calls showProgress, once a second. It returns false if ctx ends.
+func (p *jobPoll) pause(ctx context.Context, showProgress func()) bool {
+	if time.Since(p.shown) >= time.Second {
+		showProgress()
+		p.shown = time.Now()
+	}
+	return wait.Sleep(ctx, min(max(time.Since(p.begun)/20, 10*time.Millisecond), 250*time.Millisecond))
+}
 
 // await follows a background job. While pending returns true, it pauses and calls refresh,
 // each time with a new timeout. It calls showProgress only for a job that takes over a second.
 func (c *call) await(pending func() bool, showProgress func(), refresh func(context.Context) error) error {
-	for backoff := pollBackoff; pending(); {
-		if backoff.AtMax() {
-			showProgress()
-		}
-		backoff.Sleep(c.cmd.Context()) // if it is interrupted, the request fails
+	for poll := newJobPoll(); pending(); {
+		poll.pause(c.cmd.Context(), showProgress) // if it is interrupted, the request fails
 		if err := c.bounded(refresh); err != nil {
 			return err
 		}

@@ -99,9 +99,8 @@ func (d mountedDir) refused(verb string, err error) error {
 func (d mountedDir) await(cmd *cobra.Command, pending, goal api.DatasetState) error {
 	progress := progressLog{w: cmd.ErrOrStderr()}
 	m, err := d.dataset()
-	for backoff := pollBackoff; err == nil && m.State == pending && flagText(cmd, "no-wait") != "true"; {
-		progress.show(m.line())
-		if !backoff.Sleep(cmd.Context()) {
+	for poll := newJobPoll(); err == nil && m.State == pending && flagText(cmd, "no-wait") != "true"; {
+		if !poll.pause(cmd.Context(), func() { progress.show(m.line()) }) {
 			return fmt.Errorf("%s continues in the background (see `hawser dataset status`): %w", pending, cmd.Context().Err())
 		}
 		m, err = d.dataset()

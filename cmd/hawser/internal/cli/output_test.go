@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
@@ -94,5 +96,23 @@ func TestTopKeepsTheEndOfPaths(t *testing.T) {
 	lines := strings.Split(strings.TrimSpace(shortenPaths(fitTop(monitor.Top{Files: files}, 23), files, 80)), "\n")
 	if last := lines[len(lines)-1]; len(last) != 80 || !strings.HasSuffix(last, "/step-100") {
 		t.Errorf("got %q", last)
+	}
+}
+
+// TestJobPoll follows jobs in virtual time. Each must be noticed soon after it ends, with at most one line of progress a second.
+func TestJobPoll(t *testing.T) {
+	for takes, late := range map[time.Duration]time.Duration{
+		15 * time.Millisecond: 10 * time.Millisecond, 1600 * time.Millisecond: 80 * time.Millisecond, time.Minute: 250 * time.Millisecond,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			poll, lines := newJobPoll(), 0
+			for time.Since(poll.begun) < takes {
+				poll.pause(t.Context(), func() { lines++ })
+			}
+			seconds := int(takes / time.Second)
+			if took := time.Since(poll.begun); took > takes+late || lines > seconds || lines < (seconds+1)/2 {
+				t.Errorf("a job of %v was noticed after %v and %d lines", takes, took, lines)
+			}
+		})
 	}
 }

@@ -133,9 +133,8 @@ func writeDatasetAt(w io.Writer, at string, d api.Dataset) {
 // awaitDataset shows progress until the state of d changes.
 func awaitDataset(c *call, d *api.Dataset) (err error) {
 	state, progress, ctx := d.State, progressLog{w: c.errOut}, c.cmd.Context()
-	for backoff := pollBackoff; err == nil && d.State == state; {
-		progress.show(datasetLine(*d))
-		if !backoff.Sleep(ctx) {
+	for poll := newJobPoll(); err == nil && d.State == state; {
+		if !poll.pause(ctx, func() { progress.show(datasetLine(*d)) }) {
 			return ctx.Err()
 		}
 		err = c.bounded(refreshDataset(c, d))

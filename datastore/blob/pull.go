@@ -65,12 +65,8 @@ type PullLimits struct {
 }
 
 // RateByDisks is a value of PullLimits.Rate. It limits each store to pace.DiskPullRate, and the
-// server to the pace.NodePullRate of its stores, of which an SSD counts as several.
+// server to the pace.DisksRate of its stores.
 const RateByDisks = math.MinInt64
-
-// In the server's rate, an SSD counts as ssdWeight other disks. All SSDs together count as at most
-// maxSSDWeight disks, which use half of a 25 Gbit/s link.
-const ssdWeight, maxSSDWeight = 8, 60
 
 // A puller fetches blobs for the stores of a server.
 type puller struct {
@@ -100,8 +96,7 @@ func (s *Server) pullRates(setting int64) (node, store int64) {
 			ssds++
 		}
 	}
-	disks := len(stores) - ssds + min(ssds*ssdWeight, maxSSDWeight)
-	return pace.NodePullRate(disks), pace.DiskPullRate
+	return pace.DisksRate(ssds, len(stores)-ssds), pace.DiskPullRate
 }
 
 // intake returns a store's intake, with the rates that apply now.

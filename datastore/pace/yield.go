@@ -59,6 +59,22 @@ func (y *Yielding) Wait(ctx context.Context, n int, urgent bool) error {
 	return y.Limit.Wait(ctx, n)
 }
 
+// Do waits for n bytes, and then runs and times an operation on them. A nil limit only runs the operation.
+func (y *Yielding) Do(ctx context.Context, n int, operation func() error) error {
+	if y == nil {
+		return operation()
+	}
+	if err := y.Wait(ctx, n, false); err != nil {
+		return err
+	}
+	begun := time.Now()
+	if err := operation(); err != nil {
+		return err
+	}
+	y.Took(n, time.Since(begun))
+	return nil
+}
+
 // Took records that an operation on n bytes took d, not counting its time in Wait.
 func (y *Yielding) Took(n int, d time.Duration) {
 	y.mu.Lock()
@@ -93,3 +109,18 @@ const DiskPullRate = 200 << 20
 // NodePullRate is the same for all disks of a node together. Each disk adds a small part of its
 // bandwidth, so that 24 disks use half of a 10 Gbit/s link.
 func NodePullRate(disks int) int64 { return max(100<<20, int64(disks)*(25<<20)) }
+
+// In a node's rate, an SSD counts as ssdWeight other disks. All SSDs together count as at most
+// maxSSDWeight disks, which use half of a 25 Gbit/s link.
+const ssdWeight, maxSSDWeight = 8, 60
+
+// DisksRate returns the NodePullRate of a node with so many SSDs and other disks.
+func DisksRate(ssds, others int) int64 {
+	return NodePullRate(others + min(ssds*ssdWeight, maxSSDWeight))
+}
+
+// JobRate is how many bytes per second a job moves to or from the disks of a cluster. All of its
+// data passes through one node, so it gets no more than a node that is full of SSDs.
+func JobRate(ssds, others int) int64 {
+	return min(max(DisksRate(ssds, others), DiskPullRate), NodePullRate(maxSSDWeight))
+}

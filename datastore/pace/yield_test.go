@@ -48,3 +48,11 @@ func TestYielding(t *testing.T) {
 		}
 	})
 }
+
+func TestJobRate(t *testing.T) {
+	for _, c := range []struct{ ssds, others, mib int }{{0, 3, 200}, {0, 24, 600}, {3, 4, 700}, {100, 0, 1500}, {0, 1000, 1500}} {
+		if got := JobRate(c.ssds, c.others); got != int64(c.mib)<<20 {
+			t.Errorf("%+v: got %d MiB/s", c, got>>20)
+		}
+	}
+}

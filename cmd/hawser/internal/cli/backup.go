@@ -34,8 +34,14 @@ func backupCommand() *cobra.Command {
 	return cmd
 }
 
-func backupRateFlag(cmd *cobra.Command, o *backup.Options) {
-	cmd.Flags().Func("rate", "limit in `bytes` per second (default: the remote's limit, or "+humanize.IBytes(backup.DirectoryRate)+" in a directory)", func(text string) (err error) {
+// The default limits of the jobs in a directory.
+var (
+	fixedRate    = humanize.IBytes(backup.DirectoryRate)
+	yieldingRate = "a rate that grows with the disks and yields to clients"
+)
+
+func backupRateFlag(cmd *cobra.Command, o *backup.Options, inDirectory string) {
+	cmd.Flags().Func("rate", "limit in `bytes` per second (default: the remote's limit, or in a directory "+inDirectory+")", func(text string) (err error) {
 		o.Rate, err = parse.Rate(text)
 		return err
 	})
@@ -79,7 +85,7 @@ func backupCreate() *cobra.Command {
 	full := cmd.Flags().Bool("full", false, "send everything, and share nothing with earlier backups")
 	junctions := junctionsFlag(cmd, "include the volumes in the junctions, now and later, each from its own snapshot; the choice stays in force")
 	periods := retentionFlags(cmd, &o)
-	backupRateFlag(cmd, &o)
+	backupRateFlag(cmd, &o, fixedRate)
 	backupKeyFlag(cmd, &o, "`name` of the key that encrypts a new DEST, or that replaces the key of an encrypted one; none for a plain DEST")
 	exclude := cmd.Flags().StringSlice("exclude", nil, "leave these `volumes` out of the backups at DEST, now and later")
 	include := cmd.Flags().StringSlice("include", nil, "take these excluded `volumes` back in")
@@ -191,7 +197,7 @@ func backupRestore() *cobra.Command {
 	cmd.Flags().BoolVar(&o.Follow, "follow", false, "keep the volume read-only and at the newest backup until it is promoted")
 	cmd.Flags().DurationVar(&o.MaxLag, "max-lag", 0, "lag at which health warns (default: three intervals of the source's schedule, at least 5m)")
 	backupKeyFlag(cmd, &o, insistOnKey)
-	backupRateFlag(cmd, &o)
+	backupRateFlag(cmd, &o, yieldingRate)
 	settings := settingsFlags(cmd, "; with /, also the floating addresses and the pools' DNS names")
 	keepClass := cmd.Flags().Bool("keep-class", false, "give all files the new volume's own class, by default three copies, instead of their saved classes")
 	request := func(args []string) api.BackupRequest {
@@ -261,7 +267,7 @@ func backupVerify() *cobra.Command {
 	var o backup.Options
 	cmd.Flags().Uint64Var(&o.Backup, "backup", 0, "`number` of the backup; the volumes in junctions have all of theirs verified (default: all)")
 	backupKeyFlag(cmd, &o, insistOnKey)
-	backupRateFlag(cmd, &o)
+	backupRateFlag(cmd, &o, yieldingRate)
 	backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		return c.VerifyBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})
 	})
@@ -276,7 +282,7 @@ func backupPrune() *cobra.Command {
 	}
 	var o backup.Options
 	periods := retentionFlags(cmd, &o)
-	backupRateFlag(cmd, &o)
+	backupRateFlag(cmd, &o, fixedRate)
 	dryRun := cmd.Flags().Bool("dry-run", false, "only list the backups that would be deleted")
 	prune := backupJobCommand(cmd, func(ctx context.Context, c *call) (api.BackupJob, error) {
 		return c.PruneBackups(ctx, api.BackupRequest{Location: c.args[0], Options: o})

@@ -38,6 +38,22 @@ func (j *Jobs) newBackupHost(v *member.Volume, writer *vfs.Job) *backupHost {
 
 func (h *backupHost) Level() cluster.Level { return h.jobs.cfg.Member.Level() }
 
+func (h *backupHost) Busy() bool { return h.jobs.cfg.Member.Busy() }
+
+func (h *backupHost) Disks() (ssds, others int) {
+	views, _ := h.jobs.cfg.Member.StoreViews(h.jobs.cfg.Tuning().LostAfter)
+	for _, s := range views {
+		switch {
+		case !s.Up || s.Lost:
+		case s.Disk == cluster.SSD:
+			ssds++
+		default:
+			others++
+		}
+	}
+	return ssds, others
+}
+
 func (h *backupHost) Remotes() (map[string]cluster.RemoteID, error) {
 	r, err := h.jobs.cfg.Member.Registry()
 	if err != nil {

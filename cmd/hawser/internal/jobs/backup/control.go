@@ -16,8 +16,8 @@ import (
 // MinEvery is the shortest interval of a schedule.
 const MinEvery = 10 * time.Second
 
-// DirectoryRate is the default limit of a job in a directory, in bytes per second.
-// A remote has its own limit.
+// DirectoryRate is the default limit of a backup or prune job in a directory, in bytes per second.
+// For the other jobs, see task.limitRate. A remote has its own limit.
 const DirectoryRate = 200 << 20
 
 // Check returns an error unless the options are valid.

@@ -11,6 +11,9 @@ import (
 type Host interface {
 	// Level returns the cluster's feature level.
 	Level() cluster.Level
+	// Disks returns how many of the cluster's disks are up, and Busy whether any client is active.
+	Disks() (ssds, others int)
+	Busy() bool
 	// Remotes returns the ids of the cluster's remotes by name.
 	Remotes() (map[string]cluster.RemoteID, error)
 	// Exports returns the exports of the volume's directories, and that of "/". The second

@@ -19,6 +19,8 @@ type testHost struct {
 	rules   Rules // to save, or restored
 	unfit   []Form
 	paused  bool
+	ssds    int
+	busy    bool
 	level   cluster.Level
 	awaited []Form
 
@@ -44,6 +46,8 @@ func (s *site) restoreWith(number uint64, req SettingsRequest) {
 }
 
 func (h *testHost) Level() cluster.Level                { return h.level }
+func (h *testHost) Busy() bool                          { return h.busy }
+func (h *testHost) Disks() (ssds, others int)           { return h.ssds, 0 }
 func (h *testHost) Rules() Rules                        { return h.rules }
 func (h *testHost) AwaitSets(_ context.Context, f Form) { h.awaited = append(h.awaited, f) }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
+	"github.com/hawserfs/hawser/datastore/pace"
 	"github.com/hawserfs/hawser/internal/period"
 )
 
@@ -226,6 +227,8 @@ type task struct {
 	progress volume.JobProgress
 	saved    time.Time
 	repo     *Repository
+	// yielding paces the blobs that a restore stores, or the reads of a verification. It is nil if a fixed limit applies.
+	yielding *pace.Yielding
 
 	impatient  bool   // many attempts in a row have failed to read a file
 	lastDamage string // that was logged
@@ -241,12 +244,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 	}
 	t.impatient = j.Failures >= patience && strings.Contains(j.Error, readFailure)
 	t.tuning = cmp.Or(w.tuning, defaultTuning)
-	if t.spec.Location.Remote == 0 {
-		t.spec.Rate = cmp.Or(t.spec.Rate, DirectoryRate)
-	}
-	if t.spec.Rate > 0 { // a slow job must reach checkpoints too
-		t.tuning.batch = int(min(uint64(t.tuning.batch), t.spec.Rate))
-	}
+	t.limitRate(j.Type)
 	t.Logger = w.Logger.With("volume", w.Volume.Name(), "location", t.spec.Location.Name)
 	if j.Type == TypeRestore {
 		return t.restore(ctx)
@@ -262,6 +260,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 		t.Inner = t.spec.Repository.innerVolumes(w.Inner)
 		return t.backUp(ctx)
 	case TypeVerify:
+		t.repo.yielding = t.yielding
 		return t.verify(ctx)
 	case TypeExtract:
 		return t.extract(ctx)
@@ -269,7 +268,25 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 	return t.prune(ctx)
 }
 
+// limitRate sets the limit of a job. Unless the user or a remote gives one, a restore or
+// verification has a rate like that of repair, which grows with the disks and yields to clients.
+func (t *task) limitRate(jobType string) {
+	switch {
+	case t.spec.Rate > 0 || t.spec.Location.Remote != 0:
+	case jobType == TypeBackup || jobType == TypePrune:
+		t.spec.Rate = DirectoryRate
+	default:
+		t.yielding = pace.NewYielding(pace.JobRate(t.Host.Disks()), t.Host.Busy)
+	}
+	if t.spec.Rate > 0 { // a slow job must reach checkpoints too
+		t.tuning.batch = int(min(uint64(t.tuning.batch), t.spec.Rate))
+	}
+}
+
 func (t *task) save(ctx context.Context) error {
+	if t.yielding != nil { // disks come and go during a long job
+		t.yielding.SetRate(pace.JobRate(t.Host.Disks()))
+	}
 	t.saved = time.Now()
 	return t.run.Save(ctx, marshal(t.cursor), t.progress)
 }

@@ -59,10 +59,11 @@ func parseObjectKey(key string) (chain uint64, id objectID, ok bool) {
 
 // A bucket reads and writes a repository's objects under a rate limit.
 type bucket struct {
-	store  objstore.Store
-	prefix string
-	limit  *pace.Limit
-	key    *objcrypt.Key // nil unless the repository is encrypted
+	store    objstore.Store
+	prefix   string
+	limit    *pace.Limit
+	yielding *pace.Yielding // for the reads of packs; may be nil
+	key      *objcrypt.Key  // nil unless the repository is encrypted
 }
 
 func (b bucket) damaged(key, how string) error {

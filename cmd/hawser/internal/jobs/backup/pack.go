@@ -49,7 +49,8 @@ func (b bucket) readPack(ctx context.Context, key string, off, end uint32) ([]by
 		if err := b.limit.Wait(ctx, len(buf)); err != nil {
 			return false, err
 		}
-		if err := b.readRange(ctx, key, int64(first)*frameSize, buf); err != nil {
+		read := func() error { return b.readRange(ctx, key, int64(first)*frameSize, buf) }
+		if err := b.yielding.Do(ctx, len(buf), read); err != nil {
 			return false, err
 		}
 		for i := range n {

@@ -124,8 +124,20 @@ func (p *placer) prepareSets(ctx context.Context, r *record) error {
 	return nil
 }
 
-// putBlob stores one blob. u is the first update that will name it, and the only one if the blob is cold.
-func (t *task) putBlob(ctx context.Context, to placing, u *volume.Update, data [][]byte) (volume.NewBlob, error) {
+// putBlob stores one blob at the job's rate. u is the first update that will name it, and the only one if the blob is cold.
+func (t *task) putBlob(ctx context.Context, to placing, u *volume.Update, data [][]byte) (blob volume.NewBlob, err error) {
+	size := 0
+	for _, part := range data {
+		size += len(part)
+	}
+	err = t.yielding.Do(ctx, size, func() (err error) {
+		blob, err = t.placeBlob(ctx, to, u, data)
+		return err
+	})
+	return blob, err
+}
+
+func (t *task) placeBlob(ctx context.Context, to placing, u *volume.Update, data [][]byte) (volume.NewBlob, error) {
 	switch {
 	case to.Ino == 0:
 		return t.Writer.PutData(ctx, to.Class, u.Ino, u.Pos, data)

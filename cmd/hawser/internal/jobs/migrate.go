@@ -96,7 +96,7 @@ func (m *Migrations) addTidying(job *runner.Job, v *member.Volume) {
 func (m *Migrations) migrator(ctx context.Context, v *member.Volume) (migrate.Migrator, error) {
 	writer, err := m.cfg.writer(ctx, v.Info.ID)
 	return migrate.Migrator{
-		Volume: v, Writer: writer, WaitApplied: v.Group.WaitApplied, ReadFile: m.cfg.blobsOf(v).ReadFile,
+		Volume: v, Writer: writer, WaitApplied: v.Group.WaitApplied, ReadBlob: m.cfg.blobsOf(v),
 		Open: m.cfg.Sources.Open, Logger: m.cfg.Logger, Net: m.cfg.safetyNet(v),
 		Ask: func(ctx context.Context, node cluster.NodeID, t *migrate.Task) ([]migrate.Outcome, error) {
 			reply, err := m.call(ctx, v, node, migrationRequest{Task: t})

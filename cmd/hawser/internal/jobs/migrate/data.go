@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 )
@@ -122,7 +123,7 @@ func (w *worker) isWritten(f *Part, off, n uint64) bool {
 }
 
 // compare reports whether a range of a file differs from its copy. It reads the copy from the stores, and not from a cache.
-func (w *worker) compare(ctx context.Context, file source.File, f *Part) (differs bool, _ error) {
+func (w *worker) compare(ctx context.Context, file source.File, f *Part, read backup.BlobReader) (differs bool, _ error) {
 	const chunk = cluster.MaxBlob / 2
 	size := min(chunk, f.Len)
 	err := withBuffer(int(2*size), func(buf []byte) error {
@@ -131,7 +132,7 @@ func (w *worker) compare(ctx context.Context, file source.File, f *Part) (differ
 			if err := file.ReadAt(ctx, theirs, off); err != nil {
 				return inSource(ctx, err)
 			}
-			err := w.readCopy(ctx, f.Copy, off, ours)
+			err := w.readCopy(ctx, read, f.Copy, off, ours)
 			if err != nil && !errors.Is(err, cluster.EIO) { // a copy that is lost is replaced
 				return fmt.Errorf("read the copy of %q: %w", f.Name, err)
 			}
@@ -142,9 +143,9 @@ func (w *worker) compare(ctx context.Context, file source.File, f *Part) (differ
 	return differs, err
 }
 
-func (w *worker) readCopy(ctx context.Context, ino cluster.Ino, off uint64, dst []byte) (err error) {
+func (w *worker) readCopy(ctx context.Context, read backup.BlobReader, ino cluster.Ino, off uint64, dst []byte) (err error) {
 	for range putRetries {
-		if err = w.ReadFile(ctx, w.Volume.View(), ino, off, dst); err == nil {
+		if err = read.ReadFile(ctx, w.Volume.View(), ino, off, dst); err == nil {
 			break
 		}
 	}

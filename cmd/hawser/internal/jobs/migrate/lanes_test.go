@@ -25,7 +25,7 @@ func TestHelpersShareTheWork(t *testing.T) {
 	defer helper.Close()
 	var helped, lost atomic.Int32
 	m := Migrator{
-		Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
+		Volume: s, Writer: s, ReadBlob: s.readBlob, WaitApplied: func(context.Context, uint64) error { return nil },
 		Open: func(ctx context.Context, _ source.Location) (*source.Tree, error) {
 			return s.open(ctx, source.Location{Source: s.dir})
 		},

@@ -121,6 +121,26 @@ func TestSmallFilesShareCommandsAndBlobs(t *testing.T) {
 	}
 }
 
+// TestVerifyReadsASharedBlobOnce then loses the start of that blob, which must cost only the file there its copy.
+func TestVerifyReadsASharedBlobOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
+		s := newSite(t)
+		for i := range 10 {
+			s.write(fmt.Sprint(i), 4096)
+		}
+		s.migrate(Options{})
+		if x := s.migrate(Options{Verify: true}); s.blobReads != 1 {
+			t.Errorf("got %d reads for %+v", s.blobReads, x.Cursor)
+		}
+		s.lostBlob = cluster.MakeBlobID(1, 1)
+		check(s.begin(Options{Verify: true}, false))
+		if x := s.attempt(); x.Repaired != 1 {
+			t.Errorf("got %+v", x.Cursor)
+		}
+		s.expectEqual()
+	})
+}
+
 func TestRepeatCopiesOnlyChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // so that no file counts as recent
 		s := newSite(t)

@@ -63,7 +63,7 @@ func TestLocalSourceIsShared(t *testing.T) {
 				return nil
 			}
 			m := Migrator{
-				Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
+				Volume: s, Writer: s, ReadBlob: s.readBlob, WaitApplied: func(context.Context, uint64) error { return nil },
 				Open: s.open, Net: s.net(), Logger: slog.New(slog.DiscardHandler), Helpers: []cluster.NodeID{"n2"},
 			}
 			other := m

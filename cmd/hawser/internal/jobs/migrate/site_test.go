@@ -69,6 +69,8 @@ type site struct {
 	commands, read atomic.Int64
 	mu             sync.Mutex
 	blobs          [][]byte
+	blobReads      int
+	lostBlob       cluster.BlobID // whose first byte is unreadable
 	sequence       uint64
 }
 
@@ -121,12 +123,18 @@ func (s *site) PutData(_ context.Context, _ cluster.Class, _ cluster.Ino, _ uint
 }
 
 func (s *site) readFile(ctx context.Context, v volume.View, ino cluster.Ino, off uint64, dst []byte) error {
-	return backup.BlobReader(func(_ context.Context, id cluster.BlobID, off uint32, dst []byte) error {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		copy(dst, s.blobs[id.Counter()][off:])
-		return nil
-	}).ReadFile(ctx, v, ino, off, dst)
+	return backup.BlobReader(s.readBlob).ReadFile(ctx, v, ino, off, dst)
+}
+
+func (s *site) readBlob(_ context.Context, id cluster.BlobID, off uint32, dst []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.blobReads++
+	if id == s.lostBlob && off == 0 {
+		return cluster.EIO
+	}
+	copy(dst, s.blobs[id.Counter()][off:])
+	return nil
 }
 
 func (s *site) open(ctx context.Context, l source.Location) (*source.Tree, error) {
@@ -238,7 +246,7 @@ func (s *site) attempt() Migration {
 	s.read.Store(0)
 	x, _ := Find(s.View(), s.root)
 	m := Migrator{
-		Volume: s, Writer: s, ReadFile: s.readFile, WaitApplied: func(context.Context, uint64) error { return nil },
+		Volume: s, Writer: s, ReadBlob: s.readBlob, WaitApplied: func(context.Context, uint64) error { return nil },
 		Open: s.open, Logger: slog.New(slog.DiscardHandler), Net: s.net(),
 	}
 	_ = durable.NewRun(s, x.Job).Do(s.t.Context(), m.Run) // the record has the error

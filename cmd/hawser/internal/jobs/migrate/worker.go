@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate/source"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/sharedblob"
 	"github.com/hawserfs/hawser/datastore/bufpool"
@@ -31,7 +32,7 @@ type Destination struct {
 	Volume      Volume
 	Writer      Writer
 	WaitApplied func(ctx context.Context, index uint64) error
-	ReadFile    func(ctx context.Context, v volume.View, ino cluster.Ino, off uint64, dst []byte) error
+	ReadBlob    backup.BlobReader
 }
 
 // An Operation is what a Task does with its parts. The values are sent to other nodes.
@@ -97,6 +98,11 @@ func (w *worker) execute(ctx context.Context, dir source.File, t *Task) ([]Outco
 	if t.Op == opCopy {
 		return outcomes, w.copyFiles(ctx, dir, t, outcomes)
 	}
+	copies := sharedblob.Reader{View: w.Volume.View(), Part: w.ReadBlob}
+	defer copies.Close()
+	for i := range t.Parts {
+		copies.Budget += 2 * smallBytes(&t.Parts[i].Entry)
+	}
 	for i := range t.Parts {
 		f, o := &t.Parts[i], &outcomes[i]
 		err := withFile(ctx, dir, &f.Entry, func(file source.File) (err error) {
@@ -104,7 +110,7 @@ func (w *worker) execute(ctx context.Context, dir source.File, t *Task) ([]Outco
 			case opWrite:
 				o.Work.CopiedBytes, err = w.writeSegment(ctx, file, f)
 			case opCompare:
-				o.Differs, err = w.compare(ctx, file, f)
+				o.Differs, err = w.compare(ctx, file, f, copies.Read)
 			default:
 				err = cluster.ENOTSUP
 			}

@@ -17,12 +17,16 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/recycle"
 )
 
 const (
 	tempDir   = ".incomplete" // holds objects while they are written
 	abandoned = 24 * time.Hour
 )
+
+// buffers has the memory of the requests that have succeeded. After an error, a request may still use its buffer.
+var buffers recycle.Pool
 
 // A Store keeps objects in a subdirectory of a root directory. It never creates the root,
 // and neither a key nor a symbolic link can lead out of it.
@@ -59,7 +63,7 @@ func describe(key string, f fs.FileInfo) objstore.Info {
 
 // Read implements objstore.Store.
 func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte) error {
-	data := make([]byte, len(p))
+	data := buffers.Get(len(p))
 	err := s.do(ctx, key, func(root *os.Root, name string) error {
 		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
 		if err != nil {
@@ -78,6 +82,7 @@ func (s *Store) Read(ctx context.Context, key, etag string, off int64, p []byte)
 	})
 	if err == nil {
 		copy(p, data)
+		buffers.Put(data)
 	}
 	return err
 }
@@ -97,13 +102,14 @@ func (s *Store) Stat(ctx context.Context, key string) (objstore.Info, error) {
 // Put implements objstore.Store. It holds the object in memory, and returns after the
 // object and its path are durable.
 func (s *Store) Put(ctx context.Context, key string, src io.ReaderAt, size int64) (objstore.Info, error) {
-	data := make([]byte, size)
+	data := buffers.Get(int(size))
 	if _, err := io.ReadFull(io.NewSectionReader(src, 0, size), data); err != nil {
 		return objstore.Info{}, err
 	}
 	if err := s.write(ctx, key, data, (*os.Root).Rename); err != nil {
 		return objstore.Info{}, err
 	}
+	buffers.Put(data)
 	return s.Stat(ctx, key)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 )
 
 // readFailure begins the text of a readError.
@@ -43,7 +44,8 @@ type chunkSide struct {
 	attr   *cluster.Attr
 	pos    uint64
 	blocks []blockMap
-	data   []byte // the loaded blocks, at their offsets
+	data   []byte          // the loaded blocks, at their offsets
+	buffer *bufpool.Buffer // of data; a read that has failed may still write to it
 }
 
 func (c *chunkSide) mapBlocks(count uint32) {
@@ -77,7 +79,8 @@ func (c *chunkSide) load(ctx context.Context, read BlobReader, want func(i int) 
 			continue
 		}
 		if c.data == nil {
-			c.data = make([]byte, chunkLen(c.attr.Size, c.pos))
+			c.buffer = bufpool.Get(int(chunkLen(c.attr.Size, c.pos)))
+			c.data = c.buffer.B
 		}
 		off := c.pos + uint64(first)*blockSize
 		if err := c.fill(ctx, read, off, c.data[first*blockSize:min(i*blockSize, len(c.data))]); err != nil {
@@ -120,6 +123,10 @@ func (s *scanner) compareChunk(ctx context.Context, read BlobReader, d *differen
 	}
 	// Old data that is unreadable only makes the backup larger.
 	haveOld := old.load(ctx, read, func(i int) bool { return moved(i) && sameLen(i) }) == nil
+	if haveOld {
+		defer old.buffer.Release()
+	}
+	d.buffer = now.buffer
 	for i, b := range now.blocks {
 		if sameLen(i) && (!moved(i) || haveOld && bytes.Equal(old.block(i), now.block(i))) {
 			continue

@@ -279,6 +279,9 @@ func (t *task) send(ctx context.Context, sc *scanner, w, missing *layerWriter, b
 			return err
 		}
 	}
+	for _, d := range chunks { // the writer has copied the data
+		d.buffer.Release()
+	}
 	return nil
 }
 

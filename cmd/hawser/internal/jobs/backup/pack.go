@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/datastore/checksum"
 	"github.com/hawserfs/hawser/internal/objstore/objcrypt"
+	"github.com/hawserfs/hawser/internal/recycle"
 )
 
 const (
@@ -18,6 +19,9 @@ const (
 	frameSize = blockSize + 4
 	maxGap    = 4 * blockSize // unwanted bytes that one request may span per piece
 )
+
+// packBuffers has the memory of the packs that were uploaded.
+var packBuffers recycle.Pool
 
 func blockSum(keySum, number uint32, block []byte) uint32 {
 	return checksum.Update(keySum+number, block)
@@ -31,7 +35,8 @@ func (b bucket) encodePack(key string, data []byte) []byte {
 	if b.key != nil {
 		size = (size + objcrypt.PackageSize - 1) / objcrypt.PackageSize * objcrypt.PackageSize
 	}
-	out := make([]byte, size)
+	out := packBuffers.Get(int(size))
+	clear(out[len(data)/blockSize*frameSize:]) // the padding
 	for i := range n {
 		frame := out[i*frameSize:]
 		copy(frame[:blockSize], data[i*blockSize:])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/bufpool"
 	"github.com/hawserfs/hawser/internal/treewalk"
 )
 
@@ -35,8 +36,9 @@ type scanner struct {
 // may turn out to be unchanged.
 type difference struct {
 	record
-	inode *volume.Change
-	retry bool // the previous backup lacks this chunk
+	inode  *volume.Change
+	retry  bool            // the previous backup lacks this chunk
+	buffer *bufpool.Buffer // holds the data of the pieces
 }
 
 func (d *difference) weight() int {

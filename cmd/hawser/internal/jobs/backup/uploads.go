@@ -62,7 +62,13 @@ func (u *uploader) upload(ctx context.Context, id objectID, body []byte, encode 
 	data := encode(key, body)
 	u.keys = append(u.keys, key)
 	u.backup.Sent += uint64(len(data))
-	u.group.Go(func() error { return u.repo.put(ctx, key, data) })
+	u.group.Go(func() error {
+		if err := u.repo.put(ctx, key, data); err != nil {
+			return err
+		}
+		packBuffers.Put(data)
+		return nil
+	})
 	return id
 }
 

@@ -51,7 +51,11 @@ func (cfg *Config) snapshotRound(ctx context.Context, v *member.Volume) (progres
 		commands = append(commands, volume.RunSnapshotSchedule{Period: p})
 	}
 	for _, c := range commands {
-		switch e := commitPaced(ctx, v, c); {
+		commit := commitPaced
+		if c.Kind() == volume.KindStepRestore && !cfg.Member.Busy() { // a user waits for it, and no client
+			commit = commitStep
+		}
+		switch e := commit(ctx, v, c); {
 		case e == nil:
 			progress = true
 			if run, ok := c.(volume.RunSnapshotSchedule); ok {
@@ -95,10 +99,14 @@ func graceEndsUnconfirmed(v *member.Volume) bool {
 // commitPaced commits c and then pauses for as long as that took, which leaves at least
 // half of the state machine's time to clients.
 func commitPaced(ctx context.Context, v *member.Volume, c fsm.Body) error {
+	start := time.Now()
+	err := commitStep(ctx, v, c)
+	wait.Sleep(ctx, min(time.Since(start), snapshotTimeout-time.Since(start)))
+	return err
+}
+
+func commitStep(ctx context.Context, v *member.Volume, c fsm.Body) error {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	start := time.Now()
-	err := v.Commit(ctx, c)
-	wait.Sleep(ctx, time.Since(start))
-	return err
+	return v.Commit(ctx, c)
 }

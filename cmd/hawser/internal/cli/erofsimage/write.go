@@ -1,6 +1,7 @@
 package erofsimage
 
 import (
+	"bufio"
 	"context"
 	"io"
 	"io/fs"
@@ -29,11 +30,30 @@ func writeImage(ctx context.Context, out io.WriteSeeker, source string, entries 
 			return err
 		}
 	}
-	w := erofs.Create(out, erofs.WithBlockSize(blockSize), erofs.WithBuildTime(0, 0))
+	buffered := bufferedImage{bufio.NewWriterSize(out, imageBuffer), out}
+	w := erofs.Create(buffered, erofs.WithBlockSize(blockSize), erofs.WithBuildTime(0, 0))
 	if err := w.CopyFrom(t); err != nil {
 		return err
 	}
-	return w.Close()
+	if err := w.Close(); err != nil {
+		return err
+	}
+	return buffered.Flush()
+}
+
+const imageBuffer = 1 << 20 // bytes
+
+// A bufferedImage joins the library's writes, of which each file takes two.
+type bufferedImage struct {
+	*bufio.Writer
+	seeker io.Seeker
+}
+
+func (b bufferedImage) Seek(offset int64, whence int) (int64, error) {
+	if err := b.Flush(); err != nil {
+		return 0, err
+	}
+	return b.seeker.Seek(offset, whence)
 }
 
 // A tree presents the entries of one image to the library, as an fs.FS. The library's other

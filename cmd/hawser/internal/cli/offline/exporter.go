@@ -12,9 +12,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -299,23 +301,38 @@ func (x *exporter) data(f *os.File, a cluster.Attr, path string) (lost uint64, e
 	if err := f.Truncate(int64(a.Size)); err != nil {
 		return 0, err
 	}
+	var writes errgroup.Group // the disk reads the next extent of a large file meanwhile
+	writes.SetLimit(1)
+	var failed atomic.Bool
 	x.view.Extents(a.Ino, 0, ^uint64(0), func(e *volume.Extent) bool {
 		if err = x.ctx.Err(); err != nil {
 			return false
 		}
-		buf := bufpool.Get(int(e.Len))
-		defer buf.Release()
+		buf, off := bufpool.Get(int(e.Len)), int64(e.Off)
 		if why := x.readExtent(e, buf.B); why != nil {
+			buf.Release()
 			x.lack("%s: bytes %d to %d are missing: blob %v %v", path, e.Off, e.End(), e.Blob, why)
 			lost += uint64(e.Len)
 			return true
 		}
-		_, err = f.WriteAt(buf.B, int64(e.Off))
+		write := func() error {
+			defer buf.Release()
+			_, err := f.WriteAt(buf.B, off)
+			if err != nil {
+				failed.Store(true)
+			}
+			return err
+		}
+		if e.End() < a.Size {
+			writes.Go(write)
+		} else {
+			err = write()
+		}
 		x.sum.Bytes += uint64(e.Len)
 		x.reportProgress()
-		return err == nil
+		return !failed.Load()
 	})
-	return lost, err
+	return lost, cmp.Or(writes.Wait(), err)
 }
 
 // attributes sets owner, mode, extended attributes, ACL and times, in this order. Its reports use finalPath,

@@ -66,7 +66,7 @@ func TestWebPage(t *testing.T) {
 		defer nfs.Abort()
 		file, err := nfs.CreateFile(c.ctx(), c.load.dir, "locked", 0o666)
 		c.must(err)
-		c.must(file.WriteAll(c.ctx(), 0, []byte(strings.Repeat("data", 2<<20))))
+		c.must(file.WriteAll(c.ctx(), 0, []byte(strings.Repeat("data", 4<<20))))
 		c.must(file.Lock(c.ctx(), "owner", client.Range{Type: proto.WriteLt, Length: 10}))
 		viewer.awaitPage(map[string][]string{
 			"health": {"All is well"}, "pools": {"a 4 of 4 4", "b 1 of 1 1"}, "volumes": {"main", "in-b"},
@@ -75,8 +75,14 @@ func TestWebPage(t *testing.T) {
 			"remotes": {"s3://" + remoteName}, "quotas": {"/in-b each-user - - 1.0 GiB"}, "repair": {"No repair is running"},
 		})
 
-		stores := admin.LocalStatus().Cluster.Stores
-		fullest := slices.MaxFunc(stores, func(a, b member.StoreStatus) int { return cmp.Compare(a.Used, b.Used) })
+		var fullest member.StoreStatus
+		c.await(func() string { // a repair of less data could end between two readings of the page
+			fullest = slices.MaxFunc(admin.LocalStatus().Cluster.Stores, func(a, b member.StoreStatus) int { return cmp.Compare(a.Used, b.Used) })
+			if fullest.Used < 6<<20 {
+				return "no disk reports its share of the file"
+			}
+			return ""
+		})
 		c.must(admin.DrainDisk(c.ctx(), api.DiskRequest{Store: fullest.ID}))
 		viewer.awaitPage(map[string][]string{"repair": {"main", " moving, ", "MiB"}, "disks": {"draining"}})
 		c.must(admin.DrainDisk(c.ctx(), api.DiskRequest{Store: fullest.ID, Undo: true}))

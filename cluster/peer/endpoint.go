@@ -346,6 +346,7 @@ func (e *Endpoint) Close() error {
 func tune(conn net.Conn) {
 	if c, ok := conn.(*net.TCPConn); ok {
 		tcpopt.LowLatency(c)
+		tcpopt.AvoidBBR(c)
 		_ = c.SetKeepAliveConfig(net.KeepAliveConfig{
 			Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3,
 		})

@@ -22,3 +22,24 @@ func LowLatency(c *net.TCPConn) {
 		})
 	}
 }
+
+// AvoidBBR replaces the congestion control of c if it is BBR, and keeps any other. BBR takes the losses
+// of many connections that share a full link for a rate limit, and then sends at the rate of that moment
+// for 48 rounds. One such connection delays the end of a checkpoint by seconds, while all links are idle.
+// Errors are ignored, because the option affects only speed.
+func AvoidBBR(c *net.TCPConn) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return
+	}
+	_ = raw.Control(func(fd uintptr) {
+		name, _ := unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+		if name != "bbr" {
+			return
+		}
+		err := unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "cubic")
+		if err != nil { // only Reno is always available without CAP_NET_ADMIN
+			_ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "reno")
+		}
+	})
+}

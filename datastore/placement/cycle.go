@@ -129,6 +129,42 @@ func (p *Placement) preferred(g cluster.GroupID, o Options, sets []SetInfo, trie
 	return SetInfo{}, false
 }
 
+// spreadStart returns the set for a blob that prefers a set of its file's cycle. Each file enters the cycle
+// at a random place, so the first stripes of a burst of files would load the links unevenly, and the busiest
+// link would set the pace. A blob of a first stripe therefore takes the set with the fewest bytes in flight
+// from this node, among those that are no worse otherwise. Later stripes stay on the cycle, which is even.
+func (w *put) spreadStart(preferred SetInfo, sets []SetInfo) SetInfo {
+	p := w.p
+	if w.opts.Cycle.Unit > 0 || preferred.ID == w.opts.Near {
+		return preferred
+	}
+	worst, _ := p.rank(&preferred, w.opts.Upkeep)
+	best, least := &preferred, p.bytesInFlight(&preferred)
+	first := w.opts.Cycle.slot() // ties must not favor the same sets for all files
+	for i := range uint64(len(sets)) {
+		s := &sets[(first+i)%uint64(len(sets))]
+		if s.Places == 0 || slices.Contains(w.tried, s.ID) {
+			continue
+		}
+		busy := p.bytesInFlight(s)
+		if busy >= least {
+			continue
+		}
+		if r, usable := p.rank(s, w.opts.Upkeep); usable && r <= worst {
+			best, least = s, busy
+		}
+	}
+	return *best
+}
+
+// bytesInFlight returns the bytes that this node is putting to the members of a set.
+func (p *Placement) bytesInFlight(s *SetInfo) (n int64) {
+	for _, id := range s.Members {
+		n += p.stores.get(id).busy.Load()
+	}
+	return n
+}
+
 // A Pattern says where the stripes of a file go if each is written on a node that is to
 // store it: stripe i goes to Members[(First+i) % len(Members)].
 type Pattern struct {

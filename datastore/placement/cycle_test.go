@@ -1,7 +1,11 @@
 package placement
 
 import (
+	"maps"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 )
@@ -41,4 +45,77 @@ func TestCyclesCoverAllStores(t *testing.T) {
 	if len(used) != n {
 		t.Errorf("%d stores are used, want %d", len(used), n)
 	}
+}
+
+// burstWorld has every set of three among six stores, and a writer on the node of store 1.
+func burstWorld(t *testing.T) *world {
+	const stores, sets = 6, 20
+	w := newWorld(t, stores)
+	for a := cluster.StoreID(1); a <= stores; a++ {
+		w.slow[a] = time.Second
+		for b := a + 1; b <= stores; b++ {
+			for c := b + 1; c <= stores; c++ {
+				s := set(cluster.ReplicaSetID(len(w.sets)+1), 3, a, b, c)
+				s.Place, s.Places = uint32(len(w.sets)), sets
+				w.sets = append(w.sets, s)
+			}
+		}
+	}
+	w.local[1] = true
+	return w
+}
+
+// burst puts one stripe of each of 20 files, so that all are in flight together. It returns their sets.
+func (w *world) burst(t *testing.T, p *Placement, unit uint64) []cluster.ReplicaSetID {
+	sets := make([]cluster.ReplicaSetID, 20)
+	var puts sync.WaitGroup
+	for i := range sets {
+		puts.Go(func() {
+			placed, _, err := p.Place(bg, 1, Options{Copies: 3, Cycle: Stripe{uint64(i + 1), unit}}, w.alloc, [][]byte{{1}})
+			if err != nil {
+				t.Error(err)
+			}
+			sets[i] = placed.Set
+		})
+		synctest.Wait()
+	}
+	puts.Wait()
+	return sets
+}
+
+func TestBurstOfFiles(t *testing.T) {
+	run(t, "first stripes load the other nodes evenly", func(t *testing.T) {
+		w := burstWorld(t)
+		w.burst(t, w.place(), 0)
+		want := map[cluster.StoreID]int{1: 20, 2: 8, 3: 8, 4: 8, 5: 8, 6: 8}
+		if !maps.Equal(w.puts, want) {
+			t.Errorf("the stores got %v copies, want %v", w.puts, want)
+		}
+	})
+	run(t, "an idle store that is down, full, slow or ahead gets none", func(t *testing.T) {
+		for name, status := range map[string]Status{"down": {Down: true}, "full": {Full: true}, "slow": {Slow: true}, "ahead": {Ahead: true}} {
+			w := burstWorld(t)
+			w.down[6] = status.Down
+			p := w.place()
+			monitorOf(p).adjust = func(id cluster.StoreID, s *Status) {
+				if id == 6 {
+					*s = status
+				}
+			}
+			w.burst(t, p, 0)
+			if w.puts[6] > 0 {
+				t.Errorf("the store that is %s got %d copies", name, w.puts[6])
+			}
+		}
+	})
+	run(t, "later stripes stay on the cycle", func(t *testing.T) {
+		w := burstWorld(t)
+		p := w.place()
+		for i, got := range w.burst(t, p, 1) {
+			o := Options{Copies: 3, Cycle: Stripe{uint64(i + 1), 1}}
+			if want, _ := p.preferred(1, o, w.sets, nil); got != want.ID {
+				t.Errorf("file %d is on set %d, want %d", i+1, got, want.ID)
+			}
+		}
+	})
 }

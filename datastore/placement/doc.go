@@ -36,6 +36,6 @@
 // # Striping
 //
 // A file's 4 MiB stripes follow a cycle of 60 replica sets, which every node computes alike so that the disks
-// are loaded evenly (datastore/placement/cycle.go). A pNFS layout is computed from the file's extents, so it
-// follows repair and rebalancing (vfs/striping.go).
+// are loaded evenly (datastore/placement/cycle.go). Its first stripe goes to a less busy set if there is one.
+// A pNFS layout is computed from the file's extents, so it follows repair and rebalancing (vfs/striping.go).
 package placement

@@ -198,7 +198,7 @@ func (w *put) next(sets []SetInfo) (SetInfo, bool) {
 		}
 	}
 	if set, ok := w.p.preferred(w.group, w.opts, sets, w.tried); ok {
-		return w.evenOut(set, sets), true
+		return w.evenOut(w.spreadStart(set, sets), sets), true
 	}
 	set, ok := w.p.choose(sets, w.tried, w.opts.Upkeep)
 	if !ok {

@@ -71,6 +71,7 @@ type Index[V any] struct {
 	clock       uint64 // counts accesses
 	added       int64  // cost of all entries ever added
 	missed      int64  // cost of recent repeated misses, less the weighted hits
+	earned      int64  // what reads have added to minWritten
 	nextExpiry  int64  // no pin ends earlier
 }
 
@@ -142,6 +143,9 @@ func (x *Index[V]) Remove(e *Entry[V]) {
 		x.frames[k] = slices.Clone(list)
 	default:
 		x.frames[k] = list
+	}
+	if e.home == written {
+		x.earned = max(0, x.earned-e.Cost/2)
 	}
 	x.dequeue(e)
 	x.used -= e.Cost

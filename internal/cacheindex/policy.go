@@ -13,8 +13,9 @@ const (
 	idleAfter = 10 * 60
 	// writtenHold is how long newer writes leave a written entry alone, in seconds.
 	writtenHold = 10
-	// maxWritten bounds the cost of the written entries, in bytes.
-	maxWritten = 32 << 20
+	// The written entries may cost minWritten bytes. Reading one adds writtenGain times its cost to
+	// that allowance, up to maxWritten. One that leaves unread takes half of its cost away.
+	minWritten, maxWritten, writtenGain = 4 << 20, 32 << 20, 4
 	// The cached data counts as stale once there are over hitWeight repeated misses per hit.
 	hitWeight = 8
 )
@@ -101,14 +102,14 @@ func (x *Index[V]) AdmitGuess(e *Entry[V]) bool {
 // count as guesses, but are evicted before all others. Their first read makes them ordinary entries.
 //
 // A checkpoint must not displace a dataset, however long its epochs take. So e takes free space, or replaces
-// idle entries that were never reread, or earlier writes. A fast stream of writes pays for copying only a small
-// part of itself: at most maxWritten in each writtenHold.
+// idle entries that were never reread, or earlier writes. Nor must it pay for copies that nobody reads, so the
+// allowance for written entries stays small unless they are read, and is used once in each writtenHold.
 func (x *Index[V]) AdmitWritten(e *Entry[V]) bool {
 	if len(x.frames[frameOf(e.Key, e.Off)]) > 0 {
 		return false // a reader was faster
 	}
 	x.lapseReservations()
-	withinBudget := func() bool { return x.guessesFit(e.Cost) && x.queues[written].cost+e.Cost <= maxWritten }
+	withinBudget := func() bool { return x.guessesFit(e.Cost) && x.queues[written].cost+e.Cost <= minWritten+x.earned }
 	for !withinBudget() || x.used+e.Cost > x.limit {
 		victim := x.oldest(written)
 		if victim != nil && x.age()-victim.usedAt < writtenHold {
@@ -183,6 +184,9 @@ func (x *Index[V]) Demote(e *Entry[V]) {
 func (x *Index[V]) Read(e *Entry[V], n uint32) {
 	x.clock++
 	e.uses.last, e.usedAt = x.clock, x.age()
+	if e.home == written {
+		x.earned = min(x.earned+writtenGain*e.Cost, maxWritten-minWritten)
+	}
 	if e.neverRead() {
 		e.home = once
 	}

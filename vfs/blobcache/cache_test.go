@@ -192,7 +192,7 @@ func TestResize(t *testing.T) {
 }
 
 // TestDropSparesBuffersInUse drops a blob while a reader holds one frame and a hung disk holds another.
-// Other blobs then take all free buffers, and must get neither of those.
+// Another blob then takes the free buffers, and must get neither of those.
 func TestDropSparesBuffersInUse(t *testing.T) {
 	c, k := New(256<<20, nil), Key{1, 1}
 	want := content(k)
@@ -216,12 +216,10 @@ func TestDropSparesBuffersInUse(t *testing.T) {
 	if u, _ := c.Usage(); u.Bytes != 0 {
 		t.Errorf("%d bytes are cached after the drop", u.Bytes)
 	}
-	others := []Key{{1, 2}, {1, 3}}
-	for _, other := range others {
-		data := content(other)
-		c.KeepWritten(other, size, [][]byte{data[:5], data[5 : Frame+7], data[Frame+7:]})
-		clear(data)
-	}
+	other := Key{1, 2}
+	data := content(other)
+	c.KeepWritten(other, size, [][]byte{data[:5], data[5 : Frame+7], data[Frame+7:]})
+	clear(data)
 	close(resume)
 	loads.Wait()
 
@@ -229,11 +227,9 @@ func TestDropSparesBuffersInUse(t *testing.T) {
 	if err != nil || !bytes.Equal(got, want[:Frame]) {
 		t.Errorf("the reader's frame has changed: %v", err)
 	}
-	for _, other := range others {
-		got, err := read(c, other, 0, size, false, noLoad)
-		if err != nil || !bytes.Equal(got, content(other)) {
-			t.Errorf("blob %d has wrong bytes: %v", other.Blob, err)
-		}
+	got, err = read(c, other, 0, size, false, noLoad)
+	if err != nil || !bytes.Equal(got, content(other)) {
+		t.Errorf("the other blob has wrong bytes: %v", err)
 	}
 }
 

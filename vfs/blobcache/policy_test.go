@@ -377,12 +377,25 @@ func TestWritesReplaceUnreadData(t *testing.T) {
 	})
 }
 
-func TestLargeCacheCopiesLittleOfCheckpoint(t *testing.T) {
+// TestOnlyReadersMakeWritesWorthCopying writes 100 MiB at a time, and reads it only in two of the rounds.
+func TestOnlyReadersMakeWritesWorthCopying(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New(0, nil)
 		c.Resize(1 << 30) // one shard
-		if got := (dataset{group: 1, files: 100, perBlob: 1, fileSize: Frame}).write(c); got != 31 {
-			t.Errorf("%d MiB were copied, want 31 and their bookkeeping", got)
+		for i, round := range []struct {
+			wantCopied int
+			read       bool
+		}{{3, false}, {3, true}, {15, true}, {31, false}, {16, false}, {8, false}, {4, false}, {3, false}} {
+			d := dataset{group: cluster.GroupID(i), files: 100, perBlob: 1, fileSize: Frame}
+			if got := d.write(c); got != round.wantCopied {
+				t.Errorf("round %d: %d MiB were copied, want %d", i, got, round.wantCopied)
+			}
+			if round.read {
+				d.epoch(c, 0)
+			}
+			for file := range d.files {
+				c.Drop(Key{d.group, cluster.BlobID(file)}, Frame)
+			}
 		}
 	})
 }

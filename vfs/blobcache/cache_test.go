@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -256,10 +257,16 @@ func TestHugePagesLeaveNoAdvice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Only the latest step counts, because the runtime asks for huge pages for the metadata of a large heap.
+	var hasStep bool
 	for line := range strings.Lines(string(mappings)) {
+		var from, to uintptr
+		if _, err := fmt.Sscanf(line, "%x-%x ", &from, &to); err == nil {
+			hasStep = from < top.end.Load() && top.end.Load() <= to
+		}
 		flags := strings.Fields(line)
-		if flags[0] == "VmFlags:" && slices.Contains(flags, "hg") && hugePagesOnRequest() {
-			t.Errorf("a mapping still asks for huge pages: %s", line)
+		if hasStep && flags[0] == "VmFlags:" && slices.Contains(flags, "hg") {
+			t.Errorf("the heap still asks for huge pages: %s", line)
 		}
 	}
 }

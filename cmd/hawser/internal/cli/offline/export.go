@@ -70,6 +70,7 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 		if err != nil {
 			return sum, fmt.Errorf("volume %s: %w", info.Name, err)
 		}
+		usage.Inodes, usage.Bytes = usage.Inodes+sum.Files+sum.Others, usage.Bytes+sum.Bytes // the progress includes the earlier volumes
 		to := req.To
 		if req.Volume == "" {
 			to = filepath.Join(to, info.Title())

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,6 +40,36 @@ func wantFile(t *testing.T, path string, want []byte) os.FileInfo {
 		t.Fatal(err)
 	}
 	return st
+}
+
+// TestExportProgressOfSeveralVolumes wants each count below its total, also after the first volume.
+func TestExportProgressOfSeveralVolumes(t *testing.T) {
+	t.Parallel()
+	c := config(t, "n1")
+	n := startSingle(t, c, api.Class{Copies: 1})
+	if _, err := n.CreateVolume(within(t), api.Volume{Name: "other", Copies: 1}); err != nil {
+		t.Fatal(err)
+	}
+	n.serving()
+	n.use(func(c *client.Client) {
+		writeFiles(t, c, "/main")
+		writeFiles(t, c, "/other")
+	})
+	n.stop()
+	lines := 0
+	req := offline.ExportRequest{To: t.TempDir(), Data: []string{c.Node.Data}, Disks: c.Node.Disks}
+	_, err := offline.Export(within(t), req, func(string) {}, func(line string) {
+		var done, total int
+		if _, err := fmt.Sscanf(line, "%d of %d inodes", &done, &total); err != nil {
+			return
+		}
+		if lines++; done >= total {
+			t.Errorf("before the last file: %s", line)
+		}
+	})
+	if err != nil || lines < 2 {
+		t.Errorf("%d lines of progress: %v", lines, err)
+	}
 }
 
 // TestExport writes the files of a stopped node to a folder: all of them with

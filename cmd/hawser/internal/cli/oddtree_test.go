@@ -164,12 +164,13 @@ var oddJobs = []struct {
 
 // notOverOddTree says why some code that walks trees has no row in oddJobs.
 var notOverOddTree = map[string]string{
-	"parts/pathfind": "it only looks for names to show in messages, within a budget",
-	"jobs/durable":   "it stores the records of jobs",
-	"jobs/inner":     "it reads junctions",
-	"jobs/jobtest":   "it is a fixture",
-	"jobs/remotes":   "it opens buckets",
-	"jobs/review":    "it reads blobs, and no names",
+	"parts/pathfind":  "it only looks for names to show in messages, within a budget",
+	"jobs/durable":    "it stores the records of jobs",
+	"jobs/inner":      "it reads junctions",
+	"jobs/jobtest":    "it is a fixture",
+	"jobs/remotes":    "it opens buckets",
+	"jobs/review":     "it reads blobs, and no names",
+	"jobs/sharedblob": "it stores and reads blobs for jobs that have rows",
 }
 
 // TestEveryJobMeetsOddTree fails for a package of jobs, or other code that walks a tree, which oddJobs omits.

@@ -207,11 +207,11 @@ func (c *testCluster) joinAll(flags ...string) {
 	c.waitHealthy(time.Minute)
 }
 
-// join joins node i to node 1.
+// join joins node i to node 1, with the token of initSecure unless there are flags.
 func (c *testCluster) join(i int, flags ...string) {
 	c.t.Helper()
 	args := []string{"cluster", "join", c.lab.HostAddr(1) + ":7420"}
-	if c.token != "" {
+	if c.token != "" && len(flags) == 0 {
 		args = append(args, "--token", c.token)
 	}
 	c.must(i, append(args, flags...)...)

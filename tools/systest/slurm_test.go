@@ -163,7 +163,7 @@ func bootSiteMachine(t *testing.T, c *testCluster, i int, packages, files string
 }
 
 // checkProject has colleagues change each other's files under umask 022, over both versions of NFS. The
-// project's group is not among the 16 that ben's client sends.
+// project's group is not among the 16 that ben's client sends. Each mount caches attributes for itself, so stat asks the server.
 func checkProject(a, b siteMachine) {
 	const mount = "mkdir /tmp/3; mount -t nfs -o vers=3,nolock,lookupcache=none hawser:/main /tmp/3; "
 	a.do(mount + `for dir in /mnt /tmp/3; do
@@ -174,7 +174,7 @@ func checkProject(a, b siteMachine) {
 			user ben sh -ec "cd $dir/projects/climate; for made in mnt 3; do echo ben >>\$made/file; touch \$made/new; done"
 			refused 'Permission denied' 1003 "cat $dir/projects/climate/3/file"
 		done
-		is "$(user ben stat -c '%a %g %s' /mnt/projects/climate/mnt/file /mnt/projects/climate/3/file | xargs)" '660 2000 12 660 2000 12'
+		is "$(user ben stat --cached=never -c '%a %g %s' /mnt/projects/climate/mnt/file /mnt/projects/climate/3/file | xargs)" '660 2000 12 660 2000 12'
 		umount /tmp/3; user ana quota -vw | grep -w $((50 << 20))`)
 }
 

@@ -38,8 +38,8 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 		case v.Error != "":
 			fmt.Fprintf(w, "volume %s: %s\n", v.Volume, v.Error)
 			continue
-		case len(v.Status.Moves)+len(v.Status.Waits) == 0 && len(v.Lacking) > 0:
-			fmt.Fprintf(w, "volume %s: no replica set is being moved; a disk that is down is replaced only after repair.after, and only if another is free\n", v.Volume)
+		case listing.RepairDelayed(v):
+			fmt.Fprintf(w, "volume %s: no replica set is being moved; %s\n", v.Volume, listing.RepairDelay)
 			continue
 		case len(v.Status.Moves)+len(v.Status.Waits) == 0:
 			fmt.Fprintf(w, "volume %s: nothing to repair or move\n", v.Volume)

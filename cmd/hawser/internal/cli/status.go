@@ -75,8 +75,9 @@ func writeStatus(w io.Writer, st api.Status) {
 		if v.Sets.Moving > 0 {
 			moving = fmt.Sprintf(", %d being moved: see hawser repair status", v.Sets.Moving)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%d healthy, %d degraded, %d lost, %d under-replicated%s\t\t\n",
-			v.Name+pool(v), listing.Class(v), v.Files, humanize.IBytes(v.Bytes), v.Sets.Healthy, v.Sets.Degraded, v.Sets.Lost, v.Sets.Reduced, moving)
+		usage := listing.UsageOf(v)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d healthy, %d degraded, %d lost, %d under-replicated%s\t\t\n",
+			v.Name+pool(v), listing.Class(v), usage.Files, usage.Data, v.Sets.Healthy, v.Sets.Degraded, v.Sets.Lost, v.Sets.Reduced, moving)
 	}
 	if packing := slices.DeleteFunc(slices.Clone(st.Packing), neverPacked); len(packing) > 0 {
 		fmt.Fprintln(t, "\nPACKING\tBLOBS\tPACKED\tCOMPACTED\tJOINED\tFILES WAITING\tERRORS")

@@ -75,6 +75,18 @@ func UnknownVolumes(st api.Status) (warnings []string) {
 	return warnings
 }
 
+// A VolumeUsage has the figures of a volume.
+type VolumeUsage struct{ Files, Data string }
+
+// UsageOf returns the figures of a volume. Every volume has a root, so a replica without files has not applied
+// its log yet, as after a restart without a quorum.
+func UsageOf(v member.VolumeStatus) VolumeUsage {
+	if v.Files == 0 {
+		return VolumeUsage{Unknown, Unknown}
+	}
+	return VolumeUsage{fmt.Sprint(v.Files), humanize.IBytes(v.Bytes)}
+}
+
 // Class describes the class of a volume's root.
 func Class(v member.VolumeStatus) string {
 	class := fmt.Sprintf("%s, copies=%d", v.Consistency, v.Copies) + MinCopies(", ", v.MinCopies)
@@ -140,6 +152,14 @@ func Addresses(list []member.IdentityStatus) Table {
 
 // BalancingPaused says that an administrator has paused the balancing of the disks.
 const BalancingPaused = "Balancing is paused until you run `hawser rebalance`."
+
+// RepairDelay says why repair can have no work although data lacks copies.
+const RepairDelay = "a disk that is down is replaced only after repair.after, and only if another is free"
+
+// RepairDelayed reports whether a volume lacks copies while repair has no work for it.
+func RepairDelayed(v api.VolumeRepair) bool {
+	return v.Error == "" && len(v.Status.Moves)+len(v.Status.Waits) == 0 && len(v.Lacking) > 0
+}
 
 // RepairNotes says whether balancing is paused, and which data lacks copies, whether or not repair has work for it yet.
 func RepairNotes(list []api.VolumeRepair) (notes []string) {

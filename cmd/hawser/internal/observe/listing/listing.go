@@ -35,6 +35,9 @@ func newTable(none string, columns ...string) Table { return Table{None: none, C
 
 func (t *Table) add(cells ...string) { t.Rows = append(t.Rows, cells) }
 
+// moment names its time zone, because the reader of a web page does not know that of the server.
+func moment(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" }
+
 // Missing returns a warning for each node that has not contributed to a report.
 func Missing(missing []monitor.Missing) (warnings []string) {
 	for _, m := range missing {
@@ -153,7 +156,7 @@ func graceNote(q api.Quota) string {
 	case q.Grace != 0:
 		return fmt.Sprintf(" (grace period %s)", parse.FormatDuration(q.Grace))
 	case !q.GraceUntil.IsZero():
-		return fmt.Sprintf(" (grace until %s)", q.GraceUntil.Local().Format(time.DateTime))
+		return fmt.Sprintf(" (grace until %s)", moment(q.GraceUntil))
 	}
 	return ""
 }

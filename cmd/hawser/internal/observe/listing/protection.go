@@ -152,7 +152,7 @@ func backupSettings(o backup.Options) string {
 // Grace tells until when the deletions of an unconfirmed change are postponed.
 func Grace(until time.Time) string {
 	return fmt.Sprintf("grace period: deletions caused by the last change wait until %s; undo the change to cancel them, or repeat it with --yes to allow them now",
-		until.Local().Format(time.DateTime))
+		moment(until))
 }
 
 // Schedule says how many scheduled snapshots of each period a volume keeps.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html/template"
 	"math"
+	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -11,6 +12,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
@@ -21,10 +23,11 @@ var formats = template.FuncMap{
 	"first":    func(notes []string) table[string] { return firstRows(notes, maxSampleRows) },
 	"fraction": func(v float64) string { return fmt.Sprintf("%.2f", v) },
 	"remarked": remarked,
+	"usage":    listing.UsageOf,
+	"atLeast":  atLeast,
 	"bytes":    humanize.IBytes,
 	"size":     func(n int64) string { return humanize.IBytes(uint64(n)) },
 	"age":      age,
-	"count":    func(n uint64) string { return humanize.Commaf(float64(n)) },
 	"latency":  latency,
 	"duration": func(d time.Duration) time.Duration { return d.Round(time.Second) },
 	"clock":    func(t time.Time) string { return t.UTC().Format(time.DateTime) },
@@ -69,16 +72,19 @@ type span struct {
 	Code bool
 }
 
+// quotedCommand has a command as its group. A backquote inside a word or a path belongs to a name.
+var quotedCommand = regexp.MustCompile("(?:^|[ (])`([^`]+)`\\B")
+
 // spans splits a message at the backquotes around its commands.
 func spans(message string) (list []span) {
 	message = text(message)
-	if strings.Count(message, "`")%2 != 0 {
-		return []span{{Text: message}}
+	rest := 0
+	for _, match := range quotedCommand.FindAllStringSubmatchIndex(message, -1) {
+		start, end := match[2], match[3]
+		list = append(list, span{message[rest : start-1], false}, span{message[start:end], true})
+		rest = end + 1
 	}
-	for i, s := range strings.Split(message, "`") {
-		list = append(list, span{s, i%2 == 1})
-	}
-	return list
+	return append(list, span{message[rest:], false})
 }
 
 // A remark is a state, and what follows it in parentheses.
@@ -117,6 +123,17 @@ func percent(v float64) string  { return fmt.Sprintf("%.0f%%", v*100) }
 func byteRate(v float64) string { return withPrefix(math.Round(v), "B/s") }
 func opRate(v float64) string   { return humanize.Commaf(listing.Ops(v)) }
 func seconds(v float64) string  { return withPrefix(v, "s") }
+
+// atLeast qualifies the text of a sum if nodes are missing from it. As in a chart, such a zero is unknown.
+func atLeast(missing []monitor.Missing, sum float64, formatted string) string {
+	switch {
+	case len(missing) == 0:
+		return formatted
+	case sum == 0:
+		return "–"
+	}
+	return "≥ " + formatted
+}
 
 // withPrefix rounds to one decimal. humanize.SIWithDigits would cut off the others.
 func withPrefix(v float64, unit string) string {

@@ -107,11 +107,13 @@ func TestManualIndex(t *testing.T) {
 
 func TestSearch(t *testing.T) {
 	pages := map[string]manualPage{
-		"a.md":     {Title: "Operations", Sections: []section{{Anchor: "mention", text: "First.\nYou can replace a disk.\n"}, {Anchor: "half", text: "A disk."}}},
+		"a.md":     {Title: "Operations", Sections: []section{{Anchor: "mention", text: "First.\nYou can replace a disk.\n"}, {Anchor: "half", text: "A disk policy."}}},
 		"dev/b.md": {Title: "Disks", Sections: []section{{Anchor: "heading", Heading: "Replacing disks"}}},
 	}
 	for query, want := range map[string][]string{
 		"Replace a disk": {"dev/b.md#heading ", "a.md#mention You can replace a disk.\n"}, "replace tape": nil, "the": nil,
+		"How do I replace a disk?": {"dev/b.md#heading ", "a.md#mention You can replace a disk.\n"}, `"" ?`: nil,
+		`"policies"`: {"a.md#half A disk policy."}, "policy": {"a.md#half A disk policy."},
 	} {
 		var got []string
 		for _, m := range search(pages, query) {

@@ -18,6 +18,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/history"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/monitor"
 	"github.com/hawserfs/hawser/datastore/repair"
@@ -220,7 +221,7 @@ func TestUnknownIsNotZero(t *testing.T) {
 		e := new(fakeSource).endpoints()
 		e.Status = func(context.Context) (api.Status, error) {
 			return api.Status{Risks: []string{"the scrub is off"}, Cluster: member.Status{
-				Member: true, Groups: []member.GroupStatus{{Leader: "n1"}, {ID: 1}}, Volumes: []member.VolumeStatus{{ID: 1, Name: "main"}},
+				Member: true, Groups: []member.GroupStatus{{Leader: "n1"}, {ID: 1}}, Volumes: []member.VolumeStatus{{ID: 1, Name: "main"}, {ID: 2, Name: "empty"}},
 				Nodes:  []member.NodeStatus{{ID: "n1", State: "up", Slow: true}},
 				Stores: []member.StoreStatus{{State: "up", Capacity: 1024}, {State: "down", Capacity: 1024, Free: 512}},
 			}}, nil
@@ -257,27 +258,87 @@ func TestUnknownIsNotZero(t *testing.T) {
 		defer p.Close()
 		wantPage(t, p)
 		time.Sleep(pageLifetime)
-		page, tag := wantPage(t, p, `<span class="pill bad">retrying`), regexp.MustCompile(`<[^>]*>`)
+		page := wantPage(t, p, `<span class="pill bad">retrying`)
 		const warning = "no report from node n2: refused"
-		for id, texts := range map[string][]string{ // a text that begins with "!" must be absent
-			"health": {"Risk: the scrub is off"}, "activity": {warning, "1.8 MB/s"}, "capacity": {"some disks are not up"},
-			"volumes": {"no leader", "!healthy"}, "nodes": {"up, slow"}, "disks": {"up - - 1.0 KiB -", "!0 B", "!%"},
-			"quotas": {"/main each-user - - 1.0 KiB", "!0%", "!no quotas"}, "repair": {"3 blobs lack a copy", "Balancing is paused"},
+		wantSections(t, page, map[string][]string{
+			"health": {"Risk: the scrub is off"}, "activity": {warning, "Read ≥ 1.8 MB/s Write – Requests per second –"}, "capacity": {"some disks are not up"},
+			"volumes": {"no leader", "!healthy", "!0 B"}, "nodes": {"up, slow"}, "disks": {"up - - 1.0 KiB -", "!0 B", "!%"},
+			"quotas": {"/main each-user - - 1.0 KiB", "!0%", "!no quotas"}, "repair": {"3 blobs lack a copy", "Balancing is paused", "only if another is free"},
 			"snapshots": {"main 0 -", "/main: the scheduled snapshots omit"}, "exports": {"/: not enforced"},
 			"backups": {"as of 00:00:00 UTC", "retrying - -", "access denied", "omit", "!0s"}, "jobs": {warning, "no space"},
-			"clients": {warning}, "events": {warning}, "queues": {warning}, "files": {warning}, "users": {warning},
+			"clients": {warning, "!no clients"}, "events": {warning, "!No events"}, "queues": {warning, "!Nothing waits"},
+			"files": {warning, "that answered report none", "!No requests"}, "users": {warning},
 			"busiest": {warning, "7 requests are missing"}, "locks": {"Unavailable: no leader", "!no locks"},
-		} {
-			_, section, _ := strings.Cut(page, `<section id="`+id+`"`)
-			section, _, _ = strings.Cut(section, "</section>")
-			section = strings.Join(strings.Fields(tag.ReplaceAllString(section, " ")), " ")
-			for _, text := range texts {
-				if text, absent := strings.CutPrefix(text, "!"); strings.Contains(section, text) == absent {
-					t.Errorf("the section %s has %q: %v\n%s", id, text, absent, section)
-				}
+		})
+	})
+}
+
+// wantSections checks the text of each section, given by its id. A text that begins with "!" must be absent.
+func wantSections(t *testing.T, page string, want map[string][]string) {
+	t.Helper()
+	tag := regexp.MustCompile(`<[^>]*>`)
+	for id, texts := range want {
+		_, section, _ := strings.Cut(page, `<section id="`+id+`"`)
+		section, _, _ = strings.Cut(section, "</section>")
+		section = strings.Join(strings.Fields(tag.ReplaceAllString(section, " ")), " ")
+		for _, text := range texts {
+			if text, absent := strings.CutPrefix(text, "!"); strings.Contains(section, text) == absent {
+				t.Errorf("the section %s has %q: %v\n%s", id, text, absent, section)
 			}
 		}
+	}
+}
+
+func TestPageOfNodeWithoutCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := new(fakeSource).endpoints()
+		e.Status = func(context.Context) (api.Status, error) { return api.Status{}, nil }
+		p := NewPage(e, history.NewSpace())
+		defer p.Close()
+		wantSections(t, wantPage(t, p), map[string][]string{"activity": {"Healthy nodes –"}})
 	})
+}
+
+// TestOldListIsNotEmpty checks that a list which was empty does not say so once it cannot be read.
+func TestOldListIsNotEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f fakeSource
+		p := NewPage(f.endpoints(), history.NewSpace())
+		defer p.Close()
+		wantSections(t, wantPage(t, p), map[string][]string{"locks": {"no locks"}})
+		f.noQuorum.Store(true)
+		time.Sleep(slowInterval + staleAfter)
+		wantSections(t, wantPage(t, p), map[string][]string{"locks": {"Not updated", "!no locks"}, "volumes": {"Without a quorum"}})
+	})
+}
+
+func TestGraceEndsInUTC(t *testing.T) {
+	until := time.Date(2030, 1, 2, 3, 0, 0, 0, time.FixedZone("east", 9*60*60))
+	for _, got := range []string{listing.Grace(until), fmt.Sprint(quotaSheet([]api.Quota{{GraceUntil: until}}).Rows)} {
+		if want := "until 2030-01-01 18:00:00 UTC"; !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
+		}
+	}
+}
+
+// TestSpans marks the commands of a message with braces.
+func TestSpans(t *testing.T) {
+	for message, want := range map[string]string{
+		"`a b`, then (`c`) or `d` `e`.": "{a b}, then ({c}) or {d} {e}.",
+		"/main/a`b`c: run `hawser df`":  "/main/a`b`c: run {hawser df}",
+		"/main/`a: run `hawser df`":     "/main/`a: run {hawser df}",
+	} {
+		got := ""
+		for _, s := range spans(message) {
+			if s.Code {
+				s.Text = "{" + s.Text + "}"
+			}
+			got += s.Text
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 func TestBrowsersShareQueries(t *testing.T) {

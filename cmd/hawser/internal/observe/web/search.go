@@ -76,17 +76,22 @@ func search(pages map[string]manualPage, query string) (matches []match) {
 	return matches[:min(len(matches), maxMatches)]
 }
 
-// stemsOf drops articles and the endings of words, so that "replace a disk" finds "Replacing disks".
+// fillers are the words of a question that do not name its subject.
+var fillers = strings.Fields("a an the how what why do does can i my is are to of")
+
+// stemsOf drops fillers, punctuation and the endings of words, so that "How do I replace a disk?" finds "Replacing disks".
 func stemsOf(query string) (stems []string) {
 	for word := range strings.FieldsSeq(strings.ToLower(query)) {
-		for _, ending := range []string{"s", "ing", "ed", "e"} {
+		word = strings.Trim(word, "\"'`“”‘’()?!,;:.")
+		if word == "" || slices.Contains(fillers, word) || len(stems) == maxQueryWords {
+			continue
+		}
+		for _, ending := range []string{"ies", "s", "ing", "ed", "e", "y"} {
 			if len(word) >= len(ending)+4 {
 				word = strings.TrimSuffix(word, ending)
 			}
 		}
-		if word != "a" && word != "an" && word != "the" && len(stems) < maxQueryWords {
-			stems = append(stems, word)
-		}
+		stems = append(stems, word)
 	}
 	return stems
 }

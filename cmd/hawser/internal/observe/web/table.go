@@ -72,5 +72,8 @@ func repairTable(list []api.VolumeRepair) table[repairRow] {
 	}
 	t := ranked(rows, func(r repairRow) uint64 { return r.Total })
 	t.Notes = listing.RepairNotes(list)
+	if slices.ContainsFunc(list, listing.RepairDelayed) {
+		t.Notes = append(t.Notes, listing.RepairDelay)
+	}
 	return t
 }

@@ -60,6 +60,9 @@ func spaceOf(st api.Status) clusterSpace {
 	s := clusterSpace{Classes: []classSpace{}, Warnings: listing.SpaceWarnings(st)}
 	for _, d := range st.Cluster.Stores {
 		s.Disks.Count++
+		if listing.Unmeasured(d) {
+			d.Capacity, d.Free = 0, 0
+		}
 		s.Disks.Total += d.Capacity
 		if strings.HasPrefix(d.State, "up") {
 			s.Disks.Up++

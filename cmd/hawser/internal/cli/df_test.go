@@ -58,3 +58,11 @@ warning: some disks are not up, so sums of the disks' used and free space omit t
 		t.Errorf("outside a cluster: got %v", err)
 	}
 }
+
+func TestSpaceOmitsUnmeasuredDisk(t *testing.T) {
+	var st api.Status
+	st.Cluster.Stores = []member.StoreStatus{{State: "up", Capacity: 100, Free: 40}, {State: "up", Capacity: 1 << 60, Free: 1 << 60}}
+	if got := spaceOf(st); got.Disks.Total != 100 || got.Disks.Free != 40 || len(got.Warnings) != 1 {
+		t.Errorf("got %+v, want the figures of the first disk, and a warning", got)
+	}
+}

@@ -132,7 +132,7 @@ func storeRows(t io.Writer, stores []member.StoreStatus) {
 
 func storeRow(x member.StoreStatus) string {
 	space := listing.SpaceOf(x)
-	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", x.ID, x.Node, x.State, space.Used, humanize.IBytes(x.Capacity), space.Free, space.Full, cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
+	return fmt.Sprintf("%d\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s", x.ID, x.Node, x.State, space.Used, space.Capacity, space.Free, space.Full, cmp.Or(x.Disk, "-"), cmp.Or(x.Path, "-"))
 }
 
 // listCommand returns a list subcommand that prints one table of the status.

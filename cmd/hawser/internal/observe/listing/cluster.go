@@ -34,16 +34,24 @@ func NodeState(n member.NodeStatus) string {
 
 // A DiskSpace has the figures of a disk. Used counts only blobs. Free and Full also reflect whatever else is on the disk.
 type DiskSpace struct {
-	Used, Free, Full string
-	Reported         bool
-	Fullness         float64 // from 0 to 1, if Reported
+	Used, Capacity, Free, Full string
+	Reported                   bool
+	Fullness                   float64 // from 0 to 1, if Reported
 }
+
+// Unmeasured reports whether a disk's file system has not told its size, for example because its directory is gone.
+// The store then claims an exbibyte, so that it refuses no write.
+func Unmeasured(x member.StoreStatus) bool { return x.Capacity >= humanize.EiByte }
 
 // SpaceOf returns the figures of a disk. The free space of a disk that is down is unknown, and a new leader
 // has no figures until the disk reports.
 func SpaceOf(x member.StoreStatus) DiskSpace {
 	lost := strings.HasPrefix(x.State, "down") || strings.HasPrefix(x.State, "failed")
-	s := DiskSpace{Used: Unknown, Free: Unknown, Full: Unknown, Reported: !lost && x.Capacity > 0 && (x.Free > 0 || x.Full)}
+	sized := x.Capacity > 0 && !Unmeasured(x)
+	s := DiskSpace{Used: Unknown, Capacity: Unknown, Free: Unknown, Full: Unknown, Reported: !lost && sized && (x.Free > 0 || x.Full)}
+	if sized {
+		s.Capacity = humanize.IBytes(x.Capacity)
+	}
 	if s.Reported || x.Used > 0 {
 		s.Used = humanize.IBytes(x.Used)
 	}
@@ -61,6 +69,11 @@ func SpaceWarnings(st api.Status) (warnings []string) {
 	}
 	if slices.ContainsFunc(st.Cluster.Stores, func(d member.StoreStatus) bool { return !strings.HasPrefix(d.State, "up") }) {
 		warnings = append(warnings, "some disks are not up, so sums of the disks' used and free space omit them, and the space for files is an estimate: see `hawser disk list`")
+	}
+	for _, d := range st.Cluster.Stores {
+		if Unmeasured(d) {
+			warnings = append(warnings, fmt.Sprintf("the size of disk %d on node %s is unknown, so the space for files can be too high: check that the disk is mounted", d.ID, d.Node))
+		}
 	}
 	return append(warnings, UnknownVolumes(st)...)
 }

@@ -223,7 +223,7 @@ func TestUnknownIsNotZero(t *testing.T) {
 			return api.Status{Risks: []string{"the scrub is off"}, Cluster: member.Status{
 				Member: true, Groups: []member.GroupStatus{{Leader: "n1"}, {ID: 1}}, Volumes: []member.VolumeStatus{{ID: 1, Name: "main"}, {ID: 2, Name: "empty"}},
 				Nodes:  []member.NodeStatus{{ID: "n1", State: "up", Slow: true}},
-				Stores: []member.StoreStatus{{State: "up", Capacity: 1024}, {State: "down", Capacity: 1024, Free: 512}},
+				Stores: []member.StoreStatus{{State: "up", Capacity: 1024}, {State: "down", Capacity: 1024, Free: 512}, {ID: 3, State: "up", Capacity: 1 << 60, Free: 1 << 60}},
 			}}, nil
 		}
 		e.Top = func(context.Context, monitor.TopQuery) (monitor.Top, error) {
@@ -261,8 +261,8 @@ func TestUnknownIsNotZero(t *testing.T) {
 		page := wantPage(t, p, `<span class="pill bad">retrying`)
 		const warning = "no report from node n2: refused"
 		wantSections(t, page, map[string][]string{
-			"health": {"Risk: the scrub is off"}, "activity": {warning, "Read ≥ 1.8 MB/s Write – Requests per second –"}, "capacity": {"some disks are not up"},
-			"volumes": {"no leader", "!healthy", "!0 B"}, "nodes": {"up, slow"}, "disks": {"up - - 1.0 KiB -", "!0 B", "!%"},
+			"health": {"Risk: the scrub is off"}, "activity": {warning, "Read ≥ 1.8 MB/s Write – Requests per second –"}, "capacity": {"some disks are not up", "the size of disk 3"},
+			"volumes": {"no leader", "!healthy", "!0 B"}, "nodes": {"up, slow"}, "disks": {"up - - 1.0 KiB -", "!0 B", "!%", "!EiB"},
 			"quotas": {"/main each-user - - 1.0 KiB", "!0%", "!no quotas"}, "repair": {"3 blobs lack a copy", "Balancing is paused", "only if another is free"},
 			"snapshots": {"main 0 -", "/main: the scheduled snapshots omit"}, "exports": {"/: not enforced"},
 			"backups": {"as of 00:00:00 UTC", "retrying - -", "access denied", "omit", "!0s"}, "jobs": {warning, "no space"},

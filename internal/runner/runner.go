@@ -84,13 +84,14 @@ type Job struct {
 // A State says what a job is doing.
 type State string
 
-// The states of a job. Only a job with a stored record can be Done or Failed.
+// The states of a job. Only a job with a stored record can be Done, Failed or Cancelled.
 const (
-	Idle     State = "idle"
-	Running  State = "running"
-	Retrying State = "retrying"
-	Done     State = "done"
-	Failed   State = "failed"
+	Idle      State = "idle"
+	Running   State = "running"
+	Retrying  State = "retrying"
+	Done      State = "done"
+	Failed    State = "failed"
+	Cancelled State = "cancelled"
 )
 
 // A Status describes a job.

@@ -430,8 +430,9 @@ func backupStatus() *cobra.Command {
 
 func backupCancel() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "cancel DEST", Short: "Stop the schedule and the backup, verify and prune jobs of DEST", Args: cobra.ExactArgs(1),
-		Long: "Stop the schedule and the backup, verify and prune jobs of DEST. The backups stay, and `backup create` resumes.\n" +
+		Use: "cancel DEST", Short: "Stop the schedule and the jobs of DEST", Args: cobra.ExactArgs(1),
+		Long: "Stop the schedule and the jobs of DEST. The backups stay, and `backup create` resumes.\n" +
+			"To stop only the restores of files and trees, and keep the schedule, pass --job extract.\n" +
 			"If DEST is that of one volume within the backups of a cluster or a tree, those leave the volume out from now on.",
 		Example: "  hawser backup cancel s3://vault/main --job verify\n  hawser backup cancel s3://vault/main --forget",
 	}
@@ -455,7 +456,7 @@ func backupCancel() *cobra.Command {
 				fmt.Fprintln(w, listing.BackupJob(j))
 				continue
 			}
-			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, j.Location)
+			fmt.Fprintf(w, "stopped the %s job for %s\n", j.Type, cmp.Or(quoteUnprintable(j.Target), j.Location))
 			if j.Staging != "" {
 				fmt.Fprintf(w, "its partial copy is in %s: repeat the restore to resume it, or remove that directory\n", quoteUnprintable(j.Staging))
 			}

@@ -2,10 +2,12 @@ package cli
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 )
 
 // A backupTaker is a server with some keys, whose destination is encrypted with the key jobKey.
@@ -39,5 +41,32 @@ func TestPlainBackupsAreNamed(t *testing.T) {
 		if err != nil || strings.Contains(shown, "not encrypted") != c.warns {
 			t.Errorf("%+v: got %q, %v", c, shown, err)
 		}
+	}
+}
+
+// TestCancelRestoreOfATree stops a restore that exceeds a quota. The schedule and the record of a
+// finished restore, which lifecycle rules need, must stay.
+func TestCancelRestoreOfATree(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, dest := startForest(t, dir, "a"), filepath.Join(dir, "main")
+	f.mkdir("/main/tree", "/main/tree/a", "/main/tree/b", "/main/tree/c", "/main/small")
+	f.says("quota set /main/small --files 3")
+	f.awaits("quota list", "ok")
+	f.says("backup create /main " + dest + " --every 1h")
+	f.says("backup restore "+dest+" /main/finished --path /main/tree", "restored /main/finished")
+	f.says("backup restore " + dest + " /main/small/tree --path /main/tree --no-wait")
+	f.awaits("backup status", "quota exceeded")
+
+	f.says("backup cancel "+dest+" --job extract", "stopped the extract job for /main/small/tree\n", "!/main/finished")
+	f.says("backup status", "every 1h")
+	f.says("jobs", "extract /main/finished", "cancelled")
+}
+
+func TestRetryingRestoreSaysHowToStopIt(t *testing.T) {
+	j := api.BackupJob{Type: backup.TypeExtract, Location: "vault:main", State: backup.Retrying, Waiting: true, Error: "quota exceeded"}
+	err := backupFailure(j)
+	if err == nil || !strings.Contains(err.Error(), "`hawser backup cancel vault:main --job extract`") {
+		t.Errorf("got %v, want the command that stops only the restore", err)
 	}
 }

@@ -58,6 +58,10 @@ type backupResult struct {
 
 // backupFailure returns an error if a job that was awaited has not done all its work.
 func backupFailure(j api.BackupJob) error {
+	if j.Type == backup.TypeExtract && j.State == backup.Retrying {
+		return fmt.Errorf("%s. The restore goes on once the cause is removed. To stop it, run `hawser backup cancel %s --job extract`",
+			listing.BackupJob(j), j.Location)
+	}
 	if j.Waiting || j.Gaps() != nil && !j.Options.Follow {
 		return errors.New(listing.BackupJob(j))
 	}

@@ -184,7 +184,11 @@ func replaceDisk(ctx context.Context, c *call, added api.FolderRequest) error {
 // only if the removal has found that all its data has other copies.
 func writeRemoved(w io.Writer, id cluster.StoreID, removed api.Consequences) {
 	if removed.Path == "" {
-		fmt.Fprintf(w, "Disk %d is removed. Leave every directory that `hawser disk list` shows as it is.\n", id)
+		keep := "Keep it until `hawser repair status` lists nothing but balancing."
+		if len(removed.Reasons) > 0 {
+			keep = "Keep it, because it may hold the only copy of some data."
+		}
+		fmt.Fprintf(w, "Disk %d is removed. %s Before you unmount its path, check that `hawser disk list` shows no other disk there.\n", id, keep)
 		return
 	}
 	disk := cmp.Or(removed.Device, "its device")

@@ -45,7 +45,7 @@ func writeRepair(w io.Writer, list []api.VolumeRepair) {
 			fmt.Fprintf(w, "volume %s: nothing to repair or move\n", v.Volume)
 			continue
 		}
-		fmt.Fprintf(w, "volume %s (leader %s): %d replica sets are being moved, %d waiting", v.Volume, v.Leader, len(v.Status.Moves), len(v.Status.Waits)+v.Status.MoreWaits)
+		fmt.Fprintf(w, "volume %s (leader %s): replica sets being moved: %d, waiting: %d", v.Volume, v.Leader, len(v.Status.Moves), len(v.Status.Waits)+v.Status.MoreWaits)
 		if eta := v.Status.ETA(); eta > 0 {
 			fmt.Fprintf(w, "; about %v to go", eta)
 		}

@@ -39,7 +39,7 @@ func reviewOpenFiles(c conf.Config, limit uint64, ifLow Severity, process string
 	}
 	if limit < need {
 		f.add(ifLow, "limits", "%s may open %d files, but can need %d", process, limit, need).
-			fix("use the systemd unit, which sets LimitNOFILE, or raise `ulimit -Hn`, or lower nfs.max_connections")
+			fix("use the systemd unit, which sets LimitNOFILE, or raise `ulimit -Hn` of the shell or container, or lower nfs.max_connections")
 	}
 	return f.orOK("limits", "%s may open %d files", process, limit)
 }

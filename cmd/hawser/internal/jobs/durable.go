@@ -22,6 +22,7 @@ func (j *Jobs) runRecords(ctx context.Context, v *member.Volume) {
 	s.Early = func(record volume.Job) bool {
 		return record.Type == backup.TypeBackup && j.cfg.backupStores(nil).MayHaveToStop(v, record)
 	}
+	s.Cancelled = func(record volume.Job) bool { return backup.IsCancelled(v, record) }
 	for jobType, h := range j.handlers {
 		s.Handlers[jobType] = func(ctx context.Context, r *durable.Run) error { return h(ctx, v, r) }
 	}

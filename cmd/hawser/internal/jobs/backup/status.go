@@ -110,6 +110,11 @@ func Statuses(v Volume) (list []Status) {
 	return list
 }
 
+// IsCancelled reports whether a record is that of a job of this package that was stopped before it finished.
+func IsCancelled(v Volume, j volume.Job) bool {
+	return slices.Contains(Types, j.Type) && describe(v, &j).State == Cancelled
+}
+
 func describe(v Volume, j *volume.Job) Status {
 	if j.Type == TypeExclusion {
 		return Status{Volume: v.Name(), ID: j.ID, Type: j.Type, Location: j.Name, State: Excluded, Root: rootOf(v.View())}

@@ -31,6 +31,8 @@ type Scheduler struct {
 	Runs func(volume.Job) bool
 	// Early, if set, selects the jobs whose first attempt by this Scheduler does not wait until they are due.
 	Early func(volume.Job) bool
+	// Cancelled, if set, says whether a job whose record is done was stopped before it finished.
+	Cancelled func(volume.Job) bool
 	// Title names a job in reports and logs. The default is the name of its record.
 	Title Title
 
@@ -156,6 +158,8 @@ func (s *Scheduler) report() (list []runner.Status) {
 	for _, j := range s.Records.View().Jobs("") {
 		line := runner.Status{Name: j.Type + " " + s.Title.of(j), State: runner.Running, Error: j.Error, Failures: j.Failures}
 		switch {
+		case j.State == volume.JobDone && s.Cancelled != nil && s.Cancelled(j):
+			line.State = runner.Cancelled
 		case j.State == volume.JobDone:
 			line.State = runner.Done
 		case j.State == volume.JobFailed:

@@ -365,10 +365,12 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 	list = slices.DeleteFunc(list, func(j api.BackupJob) bool {
 		selected := j.Location == req.Location || req.Junctions && strings.HasPrefix(j.Location, backup.InnerLocations(req.Location))
 		stays := j.Volume == backup.WholeCluster || j.Type == backup.TypeRestore || j.Type == backup.TypeExclusion
-		return !selected || stays || j.Type != cmp.Or(req.Type, j.Type)
+		// Lifecycle rules recognize a restored entry by the record of its finished extraction.
+		restored := j.Type == backup.TypeExtract && j.Last != nil && !req.Forget
+		return !selected || stays || restored || j.Type != cmp.Or(req.Type, j.Type)
 	})
 	if len(list)+len(ofCluster) == 0 {
-		return nil, cluster.ENOENT.Errorf("%q has no matching backup, verify or prune job: see `hawser backup status`; to end a restore, promote or delete its volume", req.Location)
+		return nil, cluster.ENOENT.Errorf("%q has no matching job to stop: see `hawser backup status`; to end the restore of a volume, promote or delete that volume", req.Location)
 	}
 	// An outer job comes first, or it could start an inner one again.
 	slices.SortStableFunc(list, func(a, b api.BackupJob) int { return strings.Compare(a.Location, b.Location) })

@@ -367,7 +367,22 @@ func testPlaybookOnRelease(t *testing.T) {
 	s.check()
 	c.wantOutput([]string{"Finish the upgrade"}, "--check", "-e", "hawser_finish_upgrade=true")
 	first.want("hawser upgrade status", "until then you can roll back")
-	c.converge("-e", "hawser_finish_upgrade=true")
+
+	t.Log("the cluster file lacks an export rule that finishing adds")
+	first.run(`hawser volume create inner; hawser mkdir /main/inner; hawser junction add /main/inner inner
+		hawser export add /inner '10.0.0.200(rw)'`)
+	finish := []string{"-e", "hawser_finish_upgrade=true", "-e", "@" + c.dir + "/file.yaml"}
+	dump := func() { c.write("file.yaml", first.run("echo hawser_cluster:; hawser cluster dump | sed 's/^/  /'")) }
+	dump()
+	out, err := c.try(finish...)
+	if err == nil || !strings.Contains(out, "copy those rules") || !regexp.MustCompile(`"msg": \[\s*"/inner no longer inherits`).MatchString(out) {
+		t.Fatalf("got %v, want the added rules and a stop:\n%s", err, excerpt(out))
+	}
+	first.want("hawser export list | grep ^/inner", "10.0.0.0/24")
+	dump()
+	if c.play(finish...) {
+		t.Fatal("the second run has changed something")
+	}
 	first.want("hawser upgrade status -o json | head -n 2", fmt.Sprintf(`"level": %d`, cluster.NewestLevel))
 	s.check()
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -135,8 +136,8 @@ func (s *Store) setUnresponsive(fault error) {
 	}
 }
 
-// runProbe records the result of a probe. Only an error of the disk itself counts: a lack of space
-// or of descriptors is none.
+// runProbe records the result of a probe. An error of the disk counts, and so does the deletion of the store's files,
+// whose open segment would still accept writes. A lack of space or of descriptors is no fault.
 func (s *Store) runProbe(a *activity, probe func() error) {
 	defer a.running.Add(-1)
 	select {
@@ -148,7 +149,7 @@ func (s *Store) runProbe(a *activity, probe func() error) {
 	began := time.Now()
 	err := probe()
 	a.measure(time.Since(began), 0)
-	if isDiskError(err) {
+	if isDiskError(err) || errors.Is(err, os.ErrNotExist) {
 		a.probeErr.Store(&err)
 	} else {
 		a.probeErr.Store(nil)

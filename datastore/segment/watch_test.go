@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -96,6 +97,22 @@ func TestIdleDiskIsProbed(t *testing.T) {
 			d.mustRecover(t)
 		})
 	}
+}
+
+// TestDeletedDiskIsNoticed deletes the files of an idle store. Its open segment would still accept writes.
+func TestDeletedDiskIsNoticed(t *testing.T) {
+	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
+		if err := d.fs.Remove(d.fs.PathJoin(d.dir, "super")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(noticed)
+		if err := d.Unresponsive(); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the store reports %v", err)
+		}
+		if err := d.mayWrite(); !errors.Is(err, cluster.EDISK) {
+			t.Errorf("a write gets %v, want EDISK", err)
+		}
+	})
 }
 
 // TestCallersLeaveHungDisk hangs the disk under a put, a read of a blob and a read of the index.

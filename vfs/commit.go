@@ -115,7 +115,7 @@ func (cm *committer) commit(writes []*write) error {
 	}
 	// A client expects the transitions to form a chain, and takes one that is repeated for another client's change.
 	first.recordTransition(&res)
-	if cm.cfg.CacheWrites {
+	if cm.cfg.CacheWrites && first.terms.layout == (WriteLayout{}) { // a pNFS client reads from any replica
 		cm.keep(pieces)
 	}
 	return nil

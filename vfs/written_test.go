@@ -85,3 +85,19 @@ func TestFailedWriteIsNotCached(t *testing.T) {
 	}
 	e.wantContent(f, want)
 }
+
+// TestWriteWithLayoutIsNotCached checks that a data server pays for no copy that the client would read elsewhere.
+func TestWriteWithLayoutIsNotCached(t *testing.T) {
+	e := newEnv(t, strict, cachingWrites)
+	f, r := e.create("f"), req()
+	e.wantErrno(e.PutState(req(), f, vfs.State{Client: 1, Access: volume.ShareWrite}), cluster.OK)
+	layout, err := e.GrantLayout(req(), f, 1)
+	e.wantErrno(err, cluster.OK)
+	r.SetLayout(layout)
+	if _, err := e.Write(r, f, 0, make([]byte, blobcache.Frame)); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.cachedBytes(); got != 0 {
+		t.Errorf("the cache has %d bytes", got)
+	}
+}

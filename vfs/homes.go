@@ -50,10 +50,23 @@ func (l *blobLoader) bypassesDiskCache(s *segment) bool {
 
 // cacheFor returns the cache through which a located segment is loaded.
 func (l *blobLoader) cacheFor(s *segment) *blobcache.Cache {
-	if l.bypassesDiskCache(s) {
+	switch {
+	case l.leftToPageCache(s):
+		return l.cache.Passing()
+	case l.bypassesDiskCache(s):
 		return l.cache.MemoryOnly()
 	}
 	return l.cache
+}
+
+// keptHead is how many bytes at the start of each file enter the cache at their first read, wherever they are stored.
+const keptHead = 64 << 20
+
+// leftToPageCache reports whether a segment is far into a large file, and is loaded from a fast disk of this
+// node. The kernel then caches its bytes too, and a model or an archive is rarely read twice.
+func (l *blobLoader) leftToPageCache(s *segment) bool {
+	local := s.off >= keptHead && s.store != 0 && l.cfg.Locator.NodeOf(s.store) == l.cfg.Node
+	return local && !l.expensive(s)
 }
 
 // expensive reports whether a located segment's blob is read through its home.

@@ -155,3 +155,29 @@ func TestGlanceKeepsWhatIsRead(t *testing.T) {
 		})
 	}
 }
+
+// TestLargeLocalFileIsCachedAtSecondRead reads a large file three times, on the node that stores it and on another.
+func TestLargeLocalFileIsCachedAtSecondRead(t *testing.T) {
+	const head, tail = 64, 32 // MiB
+	for node, want := range map[cluster.NodeID]int64{"a": head + tail, "b": head + 2} {
+		e := newEnv(t, strict, func(c *vfs.Config) { c.Node, c.Locator, c.CacheBytes, c.ReadAhead = node, storesOfB{}, 120<<20, -1 })
+		f, data := e.randomFile("f", (head+tail)<<20, cluster.MaxBlob)
+		readAll := func() {
+			for off := 0; off < len(data); off += mebibyte {
+				if !bytes.Equal(e.read(f, uint64(off), mebibyte), data[off:][:mebibyte]) {
+					t.Fatalf("node %s returns wrong bytes at %d", node, off)
+				}
+			}
+		}
+		readAll()
+		if got := e.cachedBytes() >> 20; got != want {
+			t.Errorf("node %s caches %d MiB after the first read, want %d", node, got, want)
+		}
+		readAll()
+		before := e.blobs.gets
+		readAll()
+		if got := e.blobs.gets - before; got != 0 {
+			t.Errorf("the third read of node %s asked the stores %d times", node, got)
+		}
+	}
+}

@@ -105,7 +105,7 @@ func firstFrom[V any](list []*Entry[V], off uint32) int {
 	return sort.Search(len(list), func(i int) bool { return list[i].Off >= off })
 }
 
-// Add inserts e after Admit, AdmitGuess, AdmitWritten or Favor, and removes the entries that e contains.
+// Add inserts e after Favor or one of the Admit methods, and removes the entries that e contains.
 // No entry may contain e. Call Trim afterwards.
 func (x *Index[V]) Add(e *Entry[V]) {
 	k := frameOf(e.Key, e.Off)

@@ -3,7 +3,7 @@ package cacheindex
 import "time"
 
 const (
-	// The rejected and once queues each keep 1/minShare of the limit.
+	// The rejected and once queues each keep 1/minShare of the limit, and the passing queue keeps no more.
 	minShare = 48
 	// Reservations and guesses together cover at most 1/reservedShare of the limit, and guesses alone 1/guessedShare.
 	reservedShare, guessedShare = 2, 4
@@ -69,6 +69,16 @@ func (x *Index[V]) Admit(e *Entry[V]) bool {
 	}
 	e.home = reused
 	return true
+}
+
+// AdmitPassing is Admit for a range that is cheap to load again, and that most programs read only once. Unless
+// the range is known, it stays only for concurrent readers, even if there is free space. A stream thus reuses
+// the memory that it has passed.
+func (x *Index[V]) AdmitPassing(e *Entry[V]) {
+	x.Admit(e)
+	if e.home == once {
+		e.home = passing
+	}
 }
 
 // AdmitGuess makes room for e, which nobody has asked for, and reports whether e may be added. A guess
@@ -237,6 +247,9 @@ func (x *Index[V]) SetLimit(limit int64) {
 
 // Trim evicts entries until the rest is within the limit.
 func (x *Index[V]) Trim() {
+	for x.queues[passing].cost > max(x.limit/minShare, 2*Frame) {
+		x.evict(x.oldest(passing))
+	}
 	for x.used > x.limit && x.EvictOne() {
 	}
 }
@@ -258,7 +271,7 @@ func (x *Index[V]) EvictOne() bool {
 			return true
 		}
 	}
-	for _, id := range [...]queueID{guessed, reused, rejected, once, reserved} {
+	for _, id := range [...]queueID{guessed, reused, rejected, passing, once, reserved} {
 		if e := x.oldest(id); e != nil {
 			x.evict(e)
 			return true

@@ -4,6 +4,7 @@ type queueID uint8
 
 const (
 	rejected queueID = iota // not admitted; kept briefly for concurrent readers
+	passing                 // read for the first time, and cheap to load again; also kept briefly
 	once                    // read for the first time
 	reused                  // read repeatedly, or preloaded
 	reserved                // loaded ahead of a reader

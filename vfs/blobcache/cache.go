@@ -43,10 +43,12 @@ var ErrKeptElsewhere = errors.New("another cache keeps the loaded bytes")
 // A Cache keeps parts of blobs up to a number of bytes, bookkeeping included.
 // An evicted part occupies additional memory until it is released.
 type Cache struct {
-	shards []shard
-	limit  *atomic.Int64
-	lower  Tier   // may be nil
-	memory *Cache // the result of MemoryOnly
+	shards  []shard
+	limit   *atomic.Int64
+	lower   Tier // may be nil
+	passing bool // see Passing
+
+	memoryView, passingView *Cache
 }
 
 type shard struct {
@@ -60,8 +62,8 @@ type shard struct {
 func New(limit int64, lower Tier) *Cache {
 	n := min(max(limit/shardSize, 1), shards)
 	c := &Cache{shards: make([]shard, n), limit: new(atomic.Int64), lower: lower}
-	c.memory = &Cache{shards: c.shards, limit: c.limit}
-	c.memory.memory = c.memory
+	c.memoryView = &Cache{shards: c.shards, limit: c.limit}
+	c.passingView = &Cache{shards: c.shards, limit: c.limit, passing: true}
 	c.limit.Store(limit)
 	for i := range c.shards {
 		c.shards[i].index = cacheindex.New(limit/n, release)
@@ -70,7 +72,10 @@ func New(limit int64, lower Tier) *Cache {
 }
 
 // MemoryOnly returns a view of c whose loads neither read nor fill the lower tier.
-func (c *Cache) MemoryOnly() *Cache { return c.memory }
+func (c *Cache) MemoryOnly() *Cache { return c.memoryView }
+
+// Passing returns a view like MemoryOnly that keeps a whole frame only from its second read on.
+func (c *Cache) Passing() *Cache { return c.passingView }
 
 // Limit returns the size of the cache in memory, in bytes.
 func (c *Cache) Limit() int64 { return c.limit.Load() }
@@ -115,7 +120,7 @@ func (c *Cache) Acquire(dst []Part, k Key, size, off, n uint32, wide bool, load 
 	for end := min(off+n, size); off < end; {
 		s := c.shard(k, off)
 		s.mu.Lock()
-		f, missed := s.frameAt(cacheindex.Key(k), size, off, end, wide)
+		f, missed := c.frameAt(s, cacheindex.Key(k), size, off, end, wide)
 		stop := min(end, f.End)
 		if missed {
 			s.misses++
@@ -144,7 +149,7 @@ func (c *Cache) Prefetch(k Key, size, off, n uint32, wide bool, load Load, start
 	for end := min(off+n, size); off < end; {
 		s := c.shard(k, off)
 		s.mu.Lock()
-		f, missed := s.frameAt(cacheindex.Key(k), size, off, end, wide)
+		f, missed := c.frameAt(s, cacheindex.Key(k), size, off, end, wide)
 		expected := min(end, f.End) - off
 		if missed {
 			s.prefetches++
@@ -164,13 +169,17 @@ func (c *Cache) Prefetch(k Key, size, off, n uint32, wide bool, load Load, start
 
 // frameAt returns the frame for the start of [off, end). If missed, the frame is new
 // and the caller must fill it.
-func (s *shard) frameAt(k cacheindex.Key, size, off, end uint32, wide bool) (f *frame, missed bool) {
+func (c *Cache) frameAt(s *shard, k cacheindex.Key, size, off, end uint32, wide bool) (f *frame, missed bool) {
 	f, r := s.find(k, size, off, end, wide)
 	if f != nil {
 		return f, false
 	}
 	f = newFrame(r)
-	s.index.Admit(f)
+	if c.passing && r.Len() == Frame {
+		s.index.AdmitPassing(f)
+	} else {
+		s.index.Admit(f)
+	}
 	s.index.Add(f)
 	return f, true
 }

@@ -50,8 +50,9 @@ type FrontEnd struct {
 	// retained counts the floating identities, served or former, whose clients' files are open in fs.
 	retained atomic.Int32
 
-	witness   atomic.Pointer[chosenWitness] // of this front-end's closes
-	witnessed wait.Signal                   // a close has been stored here
+	witness    atomic.Pointer[chosenWitness] // of this front-end's closes
+	lateCloses closeBatcher
+	witnessed  wait.Signal // a close has been stored here
 
 	mu          sync.Mutex
 	closing     bool

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -24,7 +25,7 @@ import (
 // another front-end of the pool if one is fit, and otherwise the front-end itself. It appends the close to a file without
 // a sync. So the close outlasts the end of every process, and the loss of any one machine of several.
 
-// These messages carry a state.LateClose in big-endian binary. Never change the values.
+// These messages carry a state.LateClose in big-endian binary, and the first can carry several. Never change the values.
 const (
 	msgWitnessClose = "witness close"
 	msgFinishClose  = "finish close"
@@ -42,11 +43,52 @@ type chosenWitness struct {
 	until time.Time
 }
 
-// tellWitness implements nfs4.Config.Witness.
-func (f *FrontEnd) tellWitness(ctx context.Context, l state.LateClose) bool {
-	if mutation.CloseWitnessed.Broken() {
-		return true
+// A closeBatcher lets the closes that arrive while a message is in flight share the next message.
+type closeBatcher struct {
+	mu        sync.Mutex
+	gathering *closeBatch // may be nil
+	last      *closeBatch
+}
+
+type closeBatch struct {
+	closes []byte
+	done   chan struct{} // closed when stored is final
+	stored bool
+}
+
+// store passes l to send, and returns the result of that call. The first close of a batch makes the call.
+func (cb *closeBatcher) store(l state.LateClose, send func(closes []byte) bool) bool {
+	cb.mu.Lock()
+	b, ahead := cb.gathering, cb.last
+	first := b == nil
+	if first {
+		b = &closeBatch{done: make(chan struct{})}
+		cb.gathering, cb.last = b, b
 	}
+	b.closes, _ = binary.Append(b.closes, binary.BigEndian, &l) // its size is fixed
+	cb.mu.Unlock()
+	if !first {
+		<-b.done
+		return b.stored
+	}
+	defer close(b.done)
+	if ahead != nil {
+		<-ahead.done
+	}
+	cb.mu.Lock()
+	cb.gathering = nil
+	cb.mu.Unlock()
+	b.stored = send(b.closes)
+	return b.stored
+}
+
+// tellWitness implements nfs4.Config.Witness.
+func (f *FrontEnd) tellWitness(_ context.Context, l state.LateClose) bool {
+	return mutation.CloseWitnessed.Broken() || f.lateCloses.store(l, f.sendToWitness)
+}
+
+// sendToWitness reports whether a witness has stored some encoded closes.
+func (f *FrontEnd) sendToWitness(closes []byte) bool {
 	w := f.witness.Load()
 	if w == nil || time.Now().After(w.until) {
 		w = &chosenWitness{node: f.cfg.Self, until: time.Now().Add(witnessTerm)}
@@ -55,10 +97,9 @@ func (f *FrontEnd) tellWitness(ctx context.Context, l state.LateClose) bool {
 		}
 		f.witness.Store(w)
 	}
-	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
+	ctx, cancel := context.WithTimeout(f.ctx, witnessTimeout)
 	defer cancel()
-	body, _ := binary.Append(nil, binary.BigEndian, &l) // its size is fixed
-	err := f.cfg.Member.Tell(ctx, w.node, member.Message{Kind: msgWitnessClose, Body: body})
+	err := f.cfg.Member.Tell(ctx, w.node, member.Message{Kind: msgWitnessClose, Body: closes})
 	if err != nil {
 		f.witness.CompareAndSwap(w, nil)
 	}

@@ -19,7 +19,8 @@ const (
 	epochs = "Kernel client, a sealed dataset"
 	serial = "Kernel client, one thread"
 	cold   = "Six nodes, cold caches, slow disks"
-	wide   = "The same, with 64 threads"
+	pnfs   = "The same, with pNFS"
+	wide   = "Six nodes, 64 threads"
 	links  = "The same, on limited links"
 	ior    = "IOR, two kernel clients"
 	mdtest = "mdtest, two kernel clients"
@@ -48,6 +49,8 @@ var workloads = []workload{
 	{cold, "epoch in order", "in order", "CephFSCold/files of an epoch in order"},
 	{cold, "load a model", "model", "CephFSCold/MiB of a model"},
 	{cold, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint"},
+	{pnfs, "load a model", "model", "CephFSCold/MiB of a model, pNFS"},
+	{pnfs, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint, pNFS"},
 	{wide, "shuffled epoch", "shuffled", "CephFSCold/files of a shuffled epoch, 64 threads"},
 	{wide, "load a model", "model", "CephFSCold/MiB of a model, 64 threads"},
 	{wide, "write a checkpoint", "checkpoint", "CephFSCold/MiB of a checkpoint, 64 threads"},
@@ -106,8 +109,9 @@ func measuredRatios(lines string) (ratios []ratio, _ error) {
 // separate the workloads of a row, and their ratios.
 func publishedRatios(page string) (ratios []ratio, _ error) {
 	var rows strings.Builder
-	for _, text := range strings.Split(page, "| Hawser / CephFS |\n|---|---|---|\n")[1:] {
-		table, _, _ := strings.Cut(text, "\n\n")
+	for _, text := range strings.Split(page, "| Hawser / CephFS |\n")[1:] {
+		_, body, _ := strings.Cut(text, "---|\n")
+		table, _, _ := strings.Cut(body, "\n\n")
 		rows.WriteString(table + "\n")
 	}
 	for row := range strings.Lines(rows.String()) {

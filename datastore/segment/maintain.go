@@ -39,6 +39,7 @@ func (s *Store) maintain() {
 			result <- s.reopenOnRequest()
 		}
 		s.saveRetirement()
+		s.failIfDeleted() // a busy disk is not probed
 		if s.mayReturn() {
 			s.reviewFailure()
 		}

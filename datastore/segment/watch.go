@@ -136,8 +136,8 @@ func (s *Store) setUnresponsive(fault error) {
 	}
 }
 
-// runProbe records the result of a probe. An error of the disk counts, and so does the deletion of the store's files,
-// whose open segment would still accept writes. A lack of space or of descriptors is no fault.
+// runProbe records the result of a probe. Only an error of the disk itself counts: a lack of space
+// or of descriptors is none.
 func (s *Store) runProbe(a *activity, probe func() error) {
 	defer a.running.Add(-1)
 	select {
@@ -149,12 +149,27 @@ func (s *Store) runProbe(a *activity, probe func() error) {
 	began := time.Now()
 	err := probe()
 	a.measure(time.Since(began), 0)
-	if isDiskError(err) || errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) {
+		s.failIfDeleted()
+	}
+	if isDiskError(err) {
 		a.probeErr.Store(&err)
 	} else {
 		a.probeErr.Store(nil)
 	}
 	a.completed.Add(1)
+}
+
+// failIfDeleted takes the store out of service if its superblock is gone. The open segments of a deleted
+// store still serve reads and writes, and only a load can tell which copies remain.
+func (s *Store) failIfDeleted() {
+	if s.state() != stateServing {
+		return
+	}
+	_, err := s.fs.Stat(s.fs.PathJoin(s.dir, "super"))
+	if errors.Is(err, os.ErrNotExist) {
+		_ = s.fail("its files have been deleted", err)
+	}
 }
 
 // awaitProbes waits for the probes in flight, and keeps further ones from starting.

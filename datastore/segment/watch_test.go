@@ -99,20 +99,27 @@ func TestIdleDiskIsProbed(t *testing.T) {
 	}
 }
 
-// TestDeletedDiskIsNoticed deletes the files of an idle store. Its open segment would still accept writes.
+// TestDeletedDiskIsNoticed deletes the superblock of an idle store, and of one whose open segment keeps serving reads.
 func TestDeletedDiskIsNoticed(t *testing.T) {
-	onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
-		if err := d.fs.Remove(d.fs.PathJoin(d.dir, "super")); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(noticed)
-		if err := d.Unresponsive(); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("the store reports %v", err)
-		}
-		if err := d.mayWrite(); !errors.Is(err, cluster.EDISK) {
-			t.Errorf("a write gets %v, want EDISK", err)
-		}
-	})
+	for busy, limit := range map[bool]time.Duration{false: probeAfter, true: reclaimEvery} {
+		onWatchedDisk(t, func(t *testing.T, d *watchedDisk) {
+			if err := d.fs.Remove(d.fs.PathJoin(d.dir, "super")); err != nil {
+				t.Fatal(err)
+			}
+			for range limit/time.Second + 1 {
+				if busy {
+					mustHave(t, d.Store, 1)
+				}
+				time.Sleep(time.Second)
+			}
+			if err := d.mayWrite(); !errors.Is(err, cluster.EDISK) {
+				t.Errorf("busy=%v: a write gets %v, want EDISK", busy, err)
+			}
+			if err := d.Failed(); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("busy=%v: the store's failure is %v", busy, err)
+			}
+		}, func(o *Options) { o.Manual = !busy })
+	}
 }
 
 // TestCallersLeaveHungDisk hangs the disk under a put, a read of a blob and a read of the index.

@@ -437,8 +437,9 @@ func (g *grown) copyRows() []growthRow {
 func (g *grown) backupRows() []growthRow {
 	a := &g.admin
 	creating := asking(a.CreateBackup, api.CreateBackupRequest{Volume: "/main", Location: backupLocation, Keep: new(uint32(10))})
+	atRest := []backup.State{backup.Done, backup.Following, backup.Excluded}
 	finished := polling(a.BackupJobs, "", func(jobs []api.BackupJob) bool {
-		return !slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return j.State != backup.Done && j.State != backup.Following })
+		return !slices.ContainsFunc(jobs, func(j api.BackupJob) bool { return !slices.Contains(atRest, j.State) })
 	})
 	all := api.BackupRequest{Location: backupLocation}
 	keepOne := backup.Retention{Keep: 1}

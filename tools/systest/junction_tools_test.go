@@ -65,7 +65,7 @@ var junctionPromises = []junctionPromise{
 		want:    "Operation not permitted Operation not permitted Operation not permitted ok Device or resource busy Device or resource busy Operation not permitted ok",
 		blocked: "Permission denied Permission denied Operation not permitted Permission denied Permission denied Permission denied Operation not permitted Permission denied",
 	},
-	{name: "snapshots", script: `ls top/.snapshot/outer; why ls top/.snapshot/outer/j; ls -A top/.snapshot/outer/j; ls top/j/.snapshot || true`, want: "j ok inner", blocked: "j ok"},
+	{name: "snapshots", script: `ls top/.snapshot/outer; why ls top/.snapshot/outer/j; ls -A top/.snapshot/outer/j; ls top/j/.snapshot || true`, want: "j ok inner outer", blocked: "j ok"},
 	{
 		name: "attributes", script: `stat -c %a top/j || true; why chmod 775 top/j; why chown 0 top/j; why chmod 770 top/j/.; stat -c %a /tmp/inner; chmod 777 /tmp/inner`,
 		want: "777 ok ok ok 770", referred: "555 Permission denied Permission denied ok 770", blocked: "Permission denied Permission denied Permission denied 777",

@@ -204,8 +204,11 @@ func TestLargeEntry(t *testing.T) {
 	}
 	f.sleep(2 * durable.GracePeriod)
 	f.run("a b")
-	if r := All(f.View())[0]; r.Postponed != 1 || r.Moved != 2 {
+	if r := All(f.View())[0]; r.Postponed != 1 || r.Moved != 1 {
 		t.Errorf("got the status %+v", r.Status)
+	}
+	if c := f.View().Conversions(); len(c) != 1 || c[0].Dir != f.ino("b") {
+		t.Errorf("got the conversions %+v, want that of the large entry", c)
 	}
 	f.sleep(durable.GracePeriod)
 	f.run("b")

@@ -203,7 +203,7 @@ screenshot: packages build
 SOAK ?= 10m
 SOAK_CLUSTER ?= 1h
 soak: export HAWSER_TIER = soak
-soak: PACKAGES += btrfs-progs
+soak: PACKAGES += btrfs-progs xfsprogs
 soak: packages $(BIN)/minio $(BIN)/weed $(BIN)/unpacked/ceph
 	$(RACETEST) -timeout 24h $(CONCURRENT)
 	HAWSER_SIM=$(SOAK) HAWSER_MODEL=1 $(GOTEST) -timeout 24h $(addprefix ./,$(SEQUENTIAL))

@@ -78,7 +78,7 @@ shard-system $(system_PARTS:%=shard-%):
 
 MODULE  = $(shell $(GO) list -m)
 STORES := datastore/segment cluster/fsm/volume
-units_PACKAGES := btrfs-progs chromium prometheus
+units_PACKAGES  = btrfs-progs chromium prometheus $(if $(IS_FULL),xfsprogs)
 units_PROGRAMS  = minio weed $(if $(IS_FULL),unpacked/ceph)
 # The first of these tests takes over a minute, and the second needs much memory.
 UNITS_SKIP = $(if $(IS_FULL),,-skip '^Test(HealthHook|FillingDisks)$$')

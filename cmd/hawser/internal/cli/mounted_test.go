@@ -95,6 +95,7 @@ func TestMountWithoutSelfService(t *testing.T) {
 
 // TestResultsNameOmittedJunctions gives the commands the reports of a tree with a junction.
 func TestResultsNameOmittedJunctions(t *testing.T) {
+	t.Setenv("TMPDIR", "/dev/shm") // like NFS, tmpfs allows unaligned direct I/O
 	dir := mountedDir(t.TempDir())
 	err := os.Mkdir(dir.entry(""), 0o700)
 	for _, report := range []string{"usage", "scan", "status"} {
@@ -104,7 +105,7 @@ func TestResultsNameOmittedJunctions(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := dir.read("usage"); errors.Is(err, syscall.EINVAL) {
-		t.Skip("the temporary directory needs aligned direct I/O")
+		t.Skip("tmpfs has no direct I/O before Linux 6.6")
 	}
 	for _, x := range []struct {
 		cmd  func() *cobra.Command

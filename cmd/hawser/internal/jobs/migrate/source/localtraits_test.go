@@ -3,6 +3,7 @@ package source
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"unsafe"
@@ -10,7 +11,27 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/xattr"
+	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
+
+// dirForTraits returns an empty directory. In the full tier, which has root, it is on XFS, which has project IDs.
+func dirForTraits(t *testing.T) string {
+	dir := t.TempDir()
+	if !testtier.Full() {
+		return dir
+	}
+	run := func(program string, args ...string) {
+		out, err := exec.Command(program, args...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v: %s", program, err, out)
+		}
+	}
+	image := t.TempDir() + "/image"
+	run("mkfs.xfs", "-q", "-d", "file,size=300m,name="+image)
+	run("mount", "-o", "loop", image, dir)
+	t.Cleanup(func() { run("umount", "--lazy", dir) })
+	return dir
+}
 
 // TestTraitsAreReported gives a directory and a file in it the same trait, and then a file in another directory.
 // The report must name the directory and the second file, whose loss no other finding covers.
@@ -34,7 +55,7 @@ func TestTraitsAreReported(t *testing.T) {
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
-			dir := t.TempDir()
+			dir := dirForTraits(t)
 			err := errors.Join(os.Mkdir(dir+"/marked", 0o700), os.Mkdir(dir+"/plain", 0o700))
 			for _, name := range []string{"/marked/same", "/plain/odd", "/plain/plain"} {
 				err = errors.Join(err, os.WriteFile(dir+name, nil, 0o600))

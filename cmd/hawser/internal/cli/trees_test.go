@@ -493,3 +493,16 @@ func TestLostJunction(t *testing.T) {
 	f.says(backUp, "backup 1 of /inner")
 	f.says("status", "!a recovery has lost")
 }
+
+// TestJunctionWithUndecodableName gives the snapshot commands the path of a junction whose name is not UTF-8.
+func TestJunctionWithUndecodableName(t *testing.T) {
+	t.Parallel()
+	const at = "/main/j\xff"
+	f := startForest(t, t.TempDir(), "a")
+	f.attach(at, "in", "a")
+	f.says("snapshot create " + at + " own")
+	f.says("snapshot list /in", "own")
+	f.says("snapshot list "+at, "own")
+	f.says("snapshot list /main --junctions=false", "!own")
+	f.says("snapshot delete " + at + " own")
+}

@@ -4,16 +4,23 @@ import (
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/vfs"
 )
+
+// sealRoot seals a small volume. A seal's ID is the index of its first command, so no command of the front-end may come between.
+func (g *group) sealRoot() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.applyAll([]fsm.Body{volume.BeginSeal{Dir: cluster.RootIno}, volume.AdvanceSeal{ID: g.Applied() + 1}})
+}
 
 // TestFIFOUnderSeal seals a tree with a FIFO. Writing to that changes nothing on the server, so ACCESS must still allow it.
 func TestFIFOUnderSeal(t *testing.T) {
 	r := newRig(t)
 	fifo := r.ok(procMknod, r.root, "fifo", 7, noAttrs).opaque
-	r.group.do(volume.BeginSeal{Dir: cluster.RootIno})
-	r.group.do(volume.AdvanceSeal{ID: r.group.Applied()})
+	r.group.sealRoot()
 	equal(t, "the rights", r.ok(procAccess, fifo, int(vfs.AccessModify)).numbers[0], uint64(vfs.AccessModify))
 }
 
@@ -36,8 +43,7 @@ func TestCreateOfReadOnlyName(t *testing.T) {
 		r.ok(procMknod, r.root, "fifo", 7, noAttrs)
 		r.create("f", 0o666)
 		if sealed {
-			r.group.do(volume.BeginSeal{Dir: cluster.RootIno})
-			r.group.do(volume.AdvanceSeal{ID: r.group.Applied()})
+			r.group.sealRoot()
 		} else {
 			r.export(vfs.Root, "ro")
 		}

@@ -119,3 +119,25 @@ func (r *ScrubRequest) extend() (extended, *string) {
 
 // MarshalJSON adds "path_base64" if the path is not UTF-8.
 func (r ScrubRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
+
+func (r *SnapshotRequest) extend() (extended, *string) {
+	type fields SnapshotRequest
+	return &struct {
+		*fields
+		exactPath
+	}{fields: (*fields)(r)}, &r.Volume
+}
+
+// MarshalJSON adds "path_base64" if the volume is named by a junction whose path is not UTF-8.
+func (r SnapshotRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
+
+func (r *ScheduleRequest) extend() (extended, *string) {
+	type fields ScheduleRequest
+	return &struct {
+		*fields
+		exactPath
+	}{fields: (*fields)(r)}, &r.Volume
+}
+
+// MarshalJSON adds "path_base64" if the volume is named by a junction whose path is not UTF-8.
+func (r ScheduleRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }

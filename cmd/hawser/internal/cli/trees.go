@@ -8,7 +8,6 @@ import (
 	"path"
 	"reflect"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -45,12 +44,7 @@ func spansJunctions(ctx context.Context, c *call) (bool, error) {
 		return true, nil
 	}
 	paths, err := c.treePaths(ctx)
-	if err != nil || len(paths) > 1 || utf8.ValidString(paths[0]) {
-		return len(paths) > 1, err
-	}
-	// The usual form sends a volume's path as JSON text, which cannot carry this one. The form for a tree sends its name.
-	t, err := c.openTree(ctx)
-	return err == nil && t.Volumes[0].Whole, err
+	return len(paths) > 1, err
 }
 
 // treePaths returns the command's first argument and then, unless the user has declined them, the junctions below it.

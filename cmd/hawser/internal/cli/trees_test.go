@@ -505,4 +505,8 @@ func TestJunctionWithUndecodableName(t *testing.T) {
 	f.says("snapshot list "+at, "own")
 	f.says("snapshot list /main --junctions=false", "!own")
 	f.says("snapshot delete " + at + " own")
+	f.says("snapshot create " + at + " alone --junctions=false")
+	f.says("snapshot list /in", "alone")
+	f.says("snapshot schedule " + at + " --daily 3")
+	f.says("snapshot list /in", "daily keeps 3")
 }

@@ -172,7 +172,10 @@ func checkS3AndNFS(a, b *gateway) {
 	if info := a.wantObject("photos", "written", written); info.ETag != "" {
 		t.Errorf("a file that was written over NFS has the ETag %s", info.ETag)
 	}
-	a.wantObject("photos", "link", []byte("outside\n"))
+	_, _, _, err := a.s3.GetObject(t.Context(), "photos", "link", minio.GetObjectOptions{})
+	if minio.ToErrorResponse(err).Code != "AccessDenied" {
+		t.Errorf("a link out of the bucket: got %v, want AccessDenied", err)
+	}
 
 	old, err := a.put("photos", "note", []byte("old\n"), minio.PutObjectOptions{UserMetadata: map[string]string{"Camera": "pinhole"}})
 	c.noError(err)
@@ -184,7 +187,7 @@ func checkS3AndNFS(a, b *gateway) {
 	c.must(1, "snapshot", "create", "/main", "monday")
 	c.noError(a.s3.RemoveObject(t.Context(), "photos", "note", minio.RemoveObjectOptions{}))
 	b.wantObject("photos", ".snapshot/monday/note", []byte("new\n"))
-	b.wantKeys("photos", "2026/cat.jpg", "link", "written")
+	b.wantKeys("photos", "2026/cat.jpg", "written")
 }
 
 // checkUploadInParts uploads an object through both gateways, and moves a's address between two nodes

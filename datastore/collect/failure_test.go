@@ -126,6 +126,33 @@ func TestFailedDeletionIsRemembered(t *testing.T) {
 	}
 }
 
+// TestSearchAfterMissedDeletion lets a store miss deletions during a search. The first must restart that search,
+// and the second must not. The store must be behind until the search ends or fails.
+func TestSearchAfterMissedDeletion(t *testing.T) {
+	f := newFake()
+	for n := range 5 {
+		f.put(id(n), 2)
+	}
+	c := f.collector(2)
+	search := func(wantDone bool, wantBehind ...cluster.StoreID) {
+		t.Helper()
+		done, _ := c.StepOrphans(bg, 2)
+		if done != wantDone || !slices.Equal(c.Behind(), wantBehind) {
+			t.Fatalf("done is %v, and %v are behind; want %v and %v", done, c.Behind(), wantDone, wantBehind)
+		}
+	}
+	search(false)
+	c.missDeletion(2)
+	search(false, 2)
+	search(false, 2)
+	c.missDeletion(2)
+	search(true)
+
+	c.missDeletion(2)
+	f.broken[2] = true
+	search(false)
+}
+
 // TestSamplesAreBounded takes steps for ten times the delay, at twice its resolution. The collector must keep
 // one sample for each unit of that resolution within the last delay.
 func TestSamplesAreBounded(t *testing.T) {

@@ -372,6 +372,25 @@ func TestIndexSparesIdleVolume(t *testing.T) {
 	}
 }
 
+// TestEmptiedSetIsForgotten gives two sets garbage, a minute apart. The collector notes when the garbage of each
+// is due, and must drop that note once the set has no garbage.
+func TestEmptiedSetIsForgotten(t *testing.T) {
+	f := &indexedFake{fake: newFake()}
+	c := newCollector(Config{Volume: f, Stores: f, Delay: time.Minute})
+	for minute, wantNotes := range []int{0, 2, 1, 0} {
+		f.index++
+		if minute < 2 {
+			f.queue[f.sets[minute].ID][id(minute)] = f.index
+		}
+		if _, err := c.StepGarbage(bg, dueAt.Add(time.Duration(minute)*time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		if minute > 0 && len(c.none) != wantNotes {
+			t.Errorf("in minute %d, the collector has the notes %v", minute, c.none)
+		}
+	}
+}
+
 // TestSweepListsEachCopyOnce sweeps one batch whose copies fill several pages.
 func TestSweepListsEachCopyOnce(t *testing.T) {
 	const blobs = 3*sweepPage + 1

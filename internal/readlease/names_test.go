@@ -117,6 +117,56 @@ func TestNameWaitsForUnscopedCommand(t *testing.T) {
 	}
 }
 
+// TestNameIsResolvedOnce applies the command that has last changed a name, and replaces a later such command.
+// From then on, reads of other keys must be local, and must share one lookup of that name.
+func TestNameIsResolvedOnce(t *testing.T) {
+	var h Holder
+	nameCommand{to: "a"}.receive(&h, 11, 10)
+	nameCommand{to: "a"}.receive(&h, 12, 10)
+	h.Truncate(11)
+	h.ReceivedEffect(12, &Effect{Names: []Name{{Text: "a", Use: Changes}}}, 10)
+	lookups := 0
+	resolve := func(Name) (uint64, bool) {
+		lookups++
+		return 11, true
+	}
+	for key := range uint64(3) {
+		if !h.CurrentByName(11, key, resolve) {
+			t.Errorf("a read of key %d waits", key)
+		}
+	}
+	if lookups != 1 {
+		t.Errorf("the name was looked up %d times", lookups)
+	}
+}
+
+// TestBoundOfPendingNames fills the list of names. New names must take no place in it, and must delay no read.
+// A removal that no longer fits must delay all reads.
+func TestBoundOfPendingNames(t *testing.T) {
+	const applied, key = 10, 5
+	var h Holder
+	index := uint64(applied)
+	var e Effect
+	receive := func(names ...Name) (local bool) {
+		e.Reset()
+		e.Names = append(e.Names, names...)
+		index++
+		h.ReceivedEffect(index, &e, applied)
+		return h.CurrentFor(&Lease{}, applied, key)
+	}
+	removal, creation := Name{Text: "a", Use: Changes}, Name{Text: "b"}
+	receive(removal, creation)
+	for range maxPendingNames - 1 {
+		receive(removal)
+	}
+	if !receive(creation) || len(h.names.list()) != maxPendingNames {
+		t.Errorf("a read waits for a new name, with %d names in the list", len(h.names.list()))
+	}
+	if receive(removal) {
+		t.Error("a read is local, although a removal is not in the list")
+	}
+}
+
 // TestNamesDelayOnlyTheirKeys receives the removal of a name. Reads of other keys must stay local,
 // unless the name is about to change, moves a tree, or is one of too many.
 func TestNamesDelayOnlyTheirKeys(t *testing.T) {

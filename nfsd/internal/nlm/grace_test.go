@@ -188,6 +188,27 @@ func TestReclaimAfterLossOfPermission(t *testing.T) {
 	})
 }
 
+// TestOnlyReclaimPassesRefusal takes the permissions of a locked file from its holder. A reclaim must pass that
+// refusal, but a new request must not. The reclaim must not pass exports that refuse its host, or that are undecided.
+func TestOnlyReclaimPassesRefusal(t *testing.T) {
+	rigTest(t, func(r *rig) {
+		r.a.do(procLock, granted)
+		r.export("*(ro,no_root_squash)")
+		r.a.do(procLock, readOnly)
+
+		r.dropLocks()
+		r.export("*(rw,no_root_squash,xprtsec=tls)")
+		r.a.do(procLock, failed)
+		r.export("host(rw,no_root_squash)", "*(ro,no_root_squash)")
+		r.a.do(procLock, retryLater)
+		r.a.holds("")
+
+		r.export("*(rw,root_squash)")
+		r.b.do(procLock, failed)
+		r.a.do(procLock, granted)
+	})
+}
+
 var mountedAddr, clientAddr = netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("198.51.100.1")
 
 // TestAdmitClaim checks that a claim must wait while its host cannot be listed, because that host would not be told

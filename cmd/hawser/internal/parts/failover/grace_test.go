@@ -2,13 +2,16 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
@@ -18,9 +21,12 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/cluster/peer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/lostlocks"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
+	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/nfsd/nfs4"
+	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/xdr"
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -191,8 +197,15 @@ func (n *graceNode) Holders(*vfs.Request, uint64, uint64) (map[uint64][]byte, er
 	return n.holders, n.failure("Holders")
 }
 
-func (n *graceNode) ReleaseClient(_ context.Context, client uint64) error {
+func (n *graceNode) ReleaseClient(ctx context.Context, client uint64) error {
+	if n.failure("a volume hangs") != nil {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	if err := n.failure("ReleaseClient"); err != nil {
+		return err
+	}
+	if err := n.failure("ReleaseClient, except for notes"); err != nil && client != volume.NoteClient {
 		return err
 	}
 	n.note(fmt.Sprint("release ", client))
@@ -309,7 +322,7 @@ func TestGraceWaitsForVolumes(t *testing.T) {
 }
 
 // TestGraceWaitsForHolders makes a volume unavailable in a pool without listed clients. The volume may name holders, so the
-// grace period must wait for it. For an orphan, it must wait only for a lease.
+// grace period must wait for it. For an orphan, it must wait only for a lease, and then report the other volume's losses.
 func TestGraceWaitsForHolders(t *testing.T) {
 	const failsFor = 2*clientLease + graceEvery/2
 	for call, end := range map[string]time.Duration{
@@ -320,12 +333,15 @@ func TestGraceWaitsForHolders(t *testing.T) {
 			n.failing, n.failsFor = call, failsFor
 			n.run()
 			n.want("end", end+graceEvery)
+			if call == "Orphan" {
+				n.want("report", end+graceEvery)
+			}
 		})
 	}
 }
 
 // TestEndOfGraceIsRetried lets the first attempt to end a grace period fail. The NFSv3 clients that lose their
-// locks must be named once, and no others.
+// locks must be named once, and no others. The holders of each volume must be listed only once.
 func TestEndOfGraceIsRetried(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := newGraceNode(t)
@@ -336,6 +352,7 @@ func TestEndOfGraceIsRetried(t *testing.T) {
 		n.run()
 		n.want("end", n.failsFor)
 		n.wantLogged("failed to end", 1)
+		n.want("list holders", graceEvery, graceEvery)
 		n.want("report", clientLease+graceEvery, clientLease+graceEvery)
 		for number, times := range []int{1, 1, 0} {
 			n.wantLogged(fmt.Sprint("198.51.100.", number), times)
@@ -344,18 +361,23 @@ func TestEndOfGraceIsRetried(t *testing.T) {
 }
 
 // TestNotesEndBeforeGrace lets the deletion of the notes fail for a while. The grace period must not end before it.
-// If another recovery has begun, its notes must stay.
+// A deletion that hangs must be retried after a lease. If another recovery has begun, its notes must stay.
 func TestNotesEndBeforeGrace(t *testing.T) {
 	releaseNotes := fmt.Sprint("release ", volume.NoteClient)
-	bubble.Test(t, func(t *testing.T) {
+	repaired := outage.Truncate(graceEvery) + graceEvery
+	for call, end := range map[string]time.Duration{
+		"ReleaseClient": repaired, "RegistryAt": repaired, "a volume hangs": graceEvery + clientLease + graceEvery,
+	} {
+		bubble.Run(t, call, func(t *testing.T) {
+			n := newGraceNode(t)
+			n.failing = call
+			n.run()
+			n.want("end", end)
+			n.want(releaseNotes, end, end+graceEvery+sweepAfter)
+		})
+	}
+	bubble.Run(t, "another recovery", func(t *testing.T) {
 		n := newGraceNode(t)
-		n.failing = "ReleaseClient"
-		n.run()
-		end := outage.Truncate(graceEvery) + graceEvery
-		n.want("end", end)
-		n.want(releaseNotes, end, end+graceEvery+sweepAfter)
-
-		n = newGraceNode(t)
 		n.start(time.Minute)
 		defer n.front.cancel()
 		n.beginGrace()
@@ -389,7 +411,9 @@ func TestGraceIsInterrupted(t *testing.T) {
 // TestUnreclaimedStateIsReleased starts a front-end after the end of a grace period. It must release the holders
 // without a record, also after a failure, but not a migrant.
 func TestUnreclaimedStateIsReleased(t *testing.T) {
-	for call, attempts := range map[string]time.Duration{"none": 1, "Holders": 2, "RegistryAt": 2, "ReleaseClient": 2} {
+	for call, attempts := range map[string]time.Duration{
+		"none": 1, "Holders": 2, "RegistryAt": 2, "ReleaseClient": 2, "ReleaseClient, except for notes": 2,
+	} {
 		bubble.Run(t, call, func(t *testing.T) {
 			n := newGraceNode(t)
 			recorded, migrant := ourClient(1), vfs.MigrantID(1)
@@ -457,4 +481,129 @@ func TestMissedGrace(t *testing.T) {
 	if !g.missedBy(first) || g.missedBy(second) {
 		t.Error("after the second, only a host that does not know it must have missed one")
 	}
+}
+
+// startMember starts a node on a network in memory, in a bubble. The node is in no cluster yet.
+func startMember(t *testing.T, onApply func(cluster.GroupID, cluster.Entry, []byte)) *member.Node {
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the timers of the stopped node expire
+	ep, err := peer.Listen(peer.Config{Self: "n1", Listen: "127.0.0.1:0", Network: new(memnet.Network), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, err := member.Start(member.Config{
+		Self: "n1", Dir: t.TempDir(), Peer: ep, PeerAddr: ep.Addr().String(), Roles: registry.AllRoles,
+		Stores: func() []member.StoreReport { return nil },
+		Busy:   func() bool { return false }, HookFaults: func() member.HookFaults { return nil }, Crashes: func() int { return 0 },
+		RDMA: func() (none member.RDMAState) { return none }, LostAfter: func() time.Duration { return time.Hour },
+		HeartbeatTimeout: time.Second, DownAfter: time.Minute, FenceAfter: time.Hour, DiskTimeout: time.Hour,
+		CacheBytes: 8 << 20, ProbeDisk: func(int) error { return nil }, OnApply: onApply,
+	})
+	if err != nil {
+		t.Fatal(errors.Join(err, ep.Close()))
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(n.Close(), ep.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return n
+}
+
+// initWithFile makes a node a cluster, whose only volume has the file f.
+func initWithFile(t *testing.T, n *member.Node) vfs.File {
+	if err := errors.Join(n.Init(t.Context(), "c", cluster.Class{Copies: 1}), n.Ready(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	v := n.Volumes()[0]
+	if err := v.Commit(t.Context(), volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1}); err != nil {
+		t.Fatal(err)
+	}
+	entry, _ := v.View().Lookup(cluster.RootIno, "f")
+	return vfs.File{Volume: v.Info.ID, Ino: entry.Ino}
+}
+
+// TestLostReclaimIsReported checks that the event for a lost reclaim names the client and the file, and that
+// there is no event while the node lacks the registry or the volume.
+func TestLostReclaimIsReported(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		n := startMember(t, nil)
+		f := &FrontEnd{cfg: Config{Member: n, LostLocks: lostlocks.NewReporter(slog.New(slog.NewTextHandler(&log, nil)))}}
+		lock := vfs.Lock{Client: 0xabc}
+		f.reportLostReclaim(vfs.File{Volume: 1, Ino: cluster.RootIno}, lock)
+		file := initWithFile(t, n)
+		f.reportLostReclaim(vfs.File{Volume: file.Volume + 1, Ino: file.Ino}, lock)
+		if log.Len() > 0 {
+			t.Errorf("got a report without a volume: %s", &log)
+		}
+		f.reportLostReclaim(file, lock)
+		if want := `holder="client 0000000000000abc" file=/main/f`; !strings.Contains(log.String(), want) {
+			t.Errorf("got the report %q, want it to contain %q", &log, want)
+		}
+	})
+}
+
+// TestHoldersOfLaggingReplicaAreTold recovers a volume, and delays the note of a dropped lock in the local replica for
+// longer than a step may take. The front-end must wait for the note, and tell the holder to reclaim.
+func TestHoldersOfLaggingReplicaAreTold(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const lag = graceTimeout + 2*graceEvery + graceEvery/2
+		var lags atomic.Bool
+		n := startMember(t, func(id cluster.GroupID, _ cluster.Entry, _ []byte) {
+			if id != cluster.ClusterGroup && lags.Swap(false) {
+				time.Sleep(lag)
+			}
+		})
+		file := initWithFile(t, n)
+		r, err := n.Registry()
+		if err != nil {
+			t.Fatal(err)
+		}
+		info, _ := r.Volume(file.Volume)
+		if err := n.StopVolume(t.Context(), info, n.Survey(t.Context(), r, info)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second) // the node continues the volume
+		v, err := n.Volume(file.Volume)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var told []netip.Addr
+		f := &FrontEnd{obsolete: make(chan struct{}), fs: &vfs.System{}, nfs4: nfs4.Config{Lease: clientLease}}
+		f.cfg = Config{Member: n, Logger: slog.New(slog.DiscardHandler)}
+		f.cfg.Notify = func(_ context.Context, _, client netip.Addr, _ uint64) error {
+			told = append(told, client)
+			return nil
+		}
+		own, err := n.ClaimOwnIdentity(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.own.Store(&servedIdentity{id: own})
+		f.grace.load(r, info.Pool)
+		f.ctx, f.cancel = context.WithTimeout(t.Context(), lag+3*graceEvery)
+		defer f.cancel()
+
+		o := nlmhost.Owner{Addr: lockHost(1).Client, Name: "host", SVID: 7}
+		key := nlmhost.Key(stateKey(f.cluster.Key))
+		dropped := volume.LockInfo{Owner: key.Digest(o, "7@host", netip.MustParseAddr("127.0.0.1")), Client: cluster.FirstNLMClient, Wire: o.Encode()}
+		lags.Store(true)
+		for _, c := range []fsm.Body{
+			volume.Create{Dir: cluster.RootIno, Name: "slow", Type: cluster.TypeRegular, Gen: 1},
+			volume.PutState{Ino: file.Ino, State: dropped.Note()},
+		} {
+			f.wg.Go(func() {
+				if err := v.Commit(t.Context(), c); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		f.runGrace()
+		f.wg.Wait()
+		if !slices.Equal(told, []netip.Addr{o.Addr}) {
+			t.Errorf("told %v to reclaim, want %v", told, o.Addr)
+		}
+	})
 }

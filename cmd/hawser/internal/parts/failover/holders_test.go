@@ -48,8 +48,9 @@ func TestHoldersAreListed(t *testing.T) {
 			if err := n.monitor.listHolders(t.Context(), n.view(), dropped); err != nil {
 				t.Fatal(err)
 			}
-			if h := lockHost(x.host); x.mounted == first && !n.front.grace.isHolder(h) {
-				t.Errorf("%v is not known as a holder", h)
+			mayHoldAtFirst := x.mounted == first || x.handle == other
+			if h := lockHost(x.host); n.front.grace.isHolder(h) != mayHoldAtFirst {
+				t.Errorf("%v counts as a holder: %t, want %t", h, !mayHoldAtFirst, mayHoldAtFirst)
 			}
 			var got []netip.Addr
 			_, untold, _ := n.view().LockHosts("a")
@@ -62,5 +63,28 @@ func TestHoldersAreListed(t *testing.T) {
 				t.Errorf("the host has yet to be told by %v, want %v", got, x.want)
 			}
 		})
+	}
+}
+
+// TestPoolServers checks that a pool serves at its floating addresses and at the numeric addresses of its nodes, even of a
+// node that serves nothing now. A removed address and those of another pool must not count.
+func TestPoolServers(t *testing.T) {
+	const removed, own = otherIdentity + 1, otherIdentity + 2
+	n := newGraceNode(t)
+	n.do(&registry.PutIdentity{Addr: netip.MustParsePrefix("192.0.2.3/24"), Pool: "a"})
+	n.do(&registry.RemoveIdentity{ID: removed})
+	n.do(&registry.PutNode{
+		ID: "c", PeerAddr: "c:1", NFSAddr: "name:2049,192.0.2.4:2049", Roles: registry.AllRoles, Pool: "a", Incarnation: registry.UUID{3},
+	})
+	n.do(&registry.AssignIdentity{Node: "c"})
+	n.do(&registry.AssignIdentity{ID: own, Epoch: 1, Clean: true})
+	m := hostMonitor{FrontEnd: &FrontEnd{}}
+	m.grace.load(n.view(), "a")
+	want := []registry.LockHost{
+		{Identity: ourIdentity, Server: netip.MustParseAddr("192.0.2.1")},
+		{Identity: own, Server: netip.MustParseAddr("192.0.2.4")},
+	}
+	if got := m.poolServers(n.view()); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -89,6 +89,7 @@ func (n *hostNode) asks(number int, want bool) {
 
 // TestHostsAskForLocks lets hosts ask for locks during a grace period. Only a host that has missed an earlier one may be
 // reported, and asking must not make up for that. A new host must be listed as up to date, or get an error.
+// Only the host whose notice has yet to be recorded may be remembered as reclaiming.
 func TestHostsAskForLocks(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const newHost = 3
@@ -103,6 +104,9 @@ func TestHostsAskForLocks(t *testing.T) {
 		for number, knows := range []uint64{0, n.first, n.second, n.second} {
 			n.asks(number, number == 0)
 			n.wantKnows(number, knows)
+			if _, reclaiming := n.front.grace.reclaiming.Load(lockHost(number)); reclaiming != (number == 1) {
+				t.Errorf("host %d is remembered as reclaiming: %t", number, reclaiming)
+			}
 		}
 	})
 }

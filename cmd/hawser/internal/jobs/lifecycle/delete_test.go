@@ -177,3 +177,87 @@ func TestDeletionOutlastsItsRule(t *testing.T) {
 		t.Errorf("the trash has %+v", bins)
 	}
 }
+
+// TestJobChecksLargeUnit interrupts the confirmed deletion of a unit that counts as large. The command cannot walk such a
+// unit, so the job must measure it, and keep it if a client has used it since. A cancelled walk must decide nothing.
+func TestJobChecksLargeUnit(t *testing.T) {
+	for name, x := range map[string]struct {
+		file   string
+		change func(f *fixture, unit string, cancel func())
+		size   volume.Usage // in the command, if there is one
+		left   string       // the name that the unit keeps, with %d for its inode
+		err    error
+	}{
+		"unchanged":   {file: "a/f=123", size: volume.Usage{Bytes: 3, Inodes: 2}},
+		"has no file": {size: volume.Usage{Inodes: 1}},
+		"written":     {file: "a/f=1", change: func(f *fixture, unit string, _ func()) { f.write(unit + "/f=2") }, left: ".hawser-kept-%d"},
+		"opened":      {file: "a/f=1", change: func(f *fixture, unit string, _ func()) { f.open(unit + "/f") }, left: ".hawser-kept-%d"},
+		"cancelled":   {file: "a/f=1", change: func(_ *fixture, _ string, cancel func()) { cancel() }, left: ".hawser-deleting-%d", err: context.Canceled},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, Rule{DeleteAfter: time.Minute, Trash: time.Hour}, strings.Fields(x.file)...)
+			a := f.ino("a")
+			f.sleep(time.Hour)
+			p, u := f.dueUnit()
+			u.tree.Inodes = volume.MaxUnitInodes + 1
+			f.failOnce(volume.KindDeleteEntries)
+			if err := p.delete(t.Context(), u); !errors.Is(err, cluster.EIO) {
+				t.Fatalf("got %v, want EIO", err)
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if x.change != nil {
+				x.change(f, volume.DetachedName(a), cancel)
+			}
+			var size volume.Usage
+			f.once(volume.KindDeleteEntries, func(c fsm.Body) { size = c.(volume.DeleteEntries).UnitSize })
+			if err := p.finishDeletion(ctx); !errors.Is(err, x.err) {
+				t.Errorf("got %v, want %v", err, x.err)
+			}
+			if size != x.size {
+				t.Errorf("the command has the size %+v, want %+v", size, x.size)
+			}
+			f.expect(strings.ReplaceAll(x.left, "%d", fmt.Sprint(a)))
+		})
+	}
+}
+
+// TestDetachmentSparesSeals checks that a detachment spares unfinished seals as soon as all nodes know that option.
+func TestDetachmentSparesSeals(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	p, u := f.dueUnit()
+	for level, want := range map[cluster.Level]bool{cluster.Level10: false, cluster.Level11: true} {
+		p.Net.Level = func() cluster.Level { return level }
+		if c := p.detachCommand(u, nil); c.SparesSeals != want {
+			t.Errorf("at level %d: got %+v", level, c)
+		}
+	}
+}
+
+// TestOldDeletionIsNotRecorded finishes a deletion that release 0.3 has confirmed. That lacks the rule's base, so
+// the record of deletions would get a wrong path.
+func TestOldDeletionIsNotRecorded(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1")
+	a := f.ino("a")
+	f.rename(f.dir, "a", volume.DetachedName(a))
+	p := f.newPass()
+	p.Deleting = &deletion{Dir: f.dir, Name: []byte("a"), Ino: a, Written: cluster.Time(f.now.UnixNano()), Confirmed: true}
+	f.check(p.finishDeletion(t.Context()))
+	f.expect("")
+	f.expectRecord()
+}
+
+// TestCursorRecognizesDeletedUnit gives the cursor of a rule that has deleted a unit to a volume that has the same unit, and
+// no record of its deletion. The unit must count as restored there.
+func TestCursorRecognizesDeletedUnit(t *testing.T) {
+	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
+	f.run("b")
+	p, u := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1").dueUnit()
+	if p.wasRestored(u) {
+		t.Error("the unit counts as restored without the cursor")
+	}
+	p.cursor = All(f.View())[0].cursor
+	if !p.wasRestored(u) {
+		t.Error("the unit does not count as restored")
+	}
+}

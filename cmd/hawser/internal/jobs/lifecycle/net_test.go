@@ -532,3 +532,13 @@ func TestDefaultTrashWithoutRoom(t *testing.T) {
 		}
 	}
 }
+
+// TestRuleChecksItsTrash checks that a rule is refused if its time in the trash is out of range.
+func TestRuleChecksItsTrash(t *testing.T) {
+	for trash, valid := range map[time.Duration]bool{time.Millisecond: false, safety.MaxTrash: true, safety.MaxTrash + 1: false} {
+		rule := Rule{Match: "*", Keep: 1, Trash: trash}
+		if err := rule.Check("/run"); (err == nil) != valid {
+			t.Errorf("%v in the trash: got %v", trash, err)
+		}
+	}
+}

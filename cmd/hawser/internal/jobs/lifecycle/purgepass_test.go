@@ -358,3 +358,76 @@ func TestScanResumesAnywhere(t *testing.T) {
 		}
 	}
 }
+
+// TestWherePurgeResumes resumes a pass at the second of two directories. It must go back to the first only if the
+// interrupted scan was a count, which has deleted nothing there.
+func TestWherePurgeResumes(t *testing.T) {
+	for name, x := range map[string]struct {
+		brake    int64
+		progress purgeProgress
+		activity string
+		goesBack bool
+	}{
+		"a count that is needed no more": {safety.BrakeOff, purgeProgress{Found: true}, "scanning: 1 files so far", true},
+		"deletions without a count":      {safety.BrakeOff, purgeProgress{}, "scanning: 1 files so far", false},
+		"a count without doomed files":   {0, purgeProgress{Counted: purgeCount{Total: 2}}, "purging: at file 1 of 2", false},
+	} {
+		f := newFixture(t, Rule{PurgeAfter: time.Minute, Brake: x.brake}, "a/f", "b/f")
+		f.useGlob("/run/*")
+		p := f.newPass()
+		p.progress = x.progress
+		p.progress.Dir, p.progress.Files = []byte("b/"), 1
+		if got := p.progress.describe(); got != x.activity {
+			t.Errorf("%s: got the activity %q, want %q", name, got, x.activity)
+		}
+		f.check(p.countAndPurge(t.Context()))
+		isGone := func(file string) bool { return f.View().InodeBelow(f.dir, file) == 0 }
+		if isGone("a/f") != x.goesBack || !isGone("b/f") {
+			t.Errorf("%s: a/f is gone: %t; b/f is gone: %t", name, isGone("a/f"), isGone("b/f"))
+		}
+	}
+}
+
+// TestResumedScanKeepsCounts resumes a scan that finds nothing more. It must save the earlier counts again, keep the end
+// of a grace period only if that has postponed a file, and finally count all that it cannot handle as skipped entries.
+func TestResumedScanKeepsCounts(t *testing.T) {
+	const entries, skipped, files, directories = 5, 3, 10, 20
+	for _, postponed := range []int{0, 2} {
+		f := newPurgeFixture(t)
+		f.write("new")
+		p := f.newPass()
+		p.progress = purgeProgress{Entries: entries, Skipped: skipped, Postponed: postponed, Unhandled: Unhandled{Count: files}}
+		p.GraceUntil = f.now
+		f.check(p.scanDue(t.Context(), func([]IdleFile) error {
+			p.crowded.Count = directories // the start of the scan has reset it
+			f.sleep(purgeSaveEvery)
+			return nil
+		}))
+		if r := All(f.View())[0].Resume; r == nil || r.Entries != entries || r.Skipped != skipped || r.Postponed != postponed {
+			t.Errorf("with %d postponed: saved %+v", postponed, r)
+		}
+		const unhandled = files + directories
+		if p.Entries != entries+unhandled || p.Skipped != skipped+unhandled || p.GraceUntil.IsZero() != (postponed == 0) {
+			t.Errorf("with %d postponed: got the status %+v", postponed, p.Status)
+		}
+	}
+}
+
+// TestEarlierBinProvesNoPurge moves a name of a file to the trash, creates that name again, and turns the trash off.
+// The name in the bin must not make the file count as purged when a later command skips it.
+func TestEarlierBinProvesNoPurge(t *testing.T) {
+	f := newFixture(t, Rule{PurgeAfter: time.Minute, Trash: time.Hour}, "f=1")
+	file := f.ino("f")
+	f.must(volume.Link{Ino: file, Dir: cluster.RootIno, Name: "other"})
+	f.sleep(time.Hour)
+	f.runPurge("")
+	f.must(volume.Link{Ino: file, Dir: f.dir, Name: "f"})
+	f.spec.Trash = 0
+	f.check(Set(t.Context(), f, f.spec))
+	f.sleep(time.Hour)
+	f.once(volume.KindDeleteEntries, func(fsm.Body) { f.read("f") })
+	f.runPurge("f")
+	if r := All(f.View())[0]; r.Deleted != 1 || r.Skipped != 1 {
+		t.Errorf("got the status %+v", r.Status)
+	}
+}

@@ -156,7 +156,7 @@ func TestHoldAndConfirmation(t *testing.T) {
 }
 
 // TestLimitOfConfirmation confirms a share, and then asks for the largest one that this covers and for one more.
-// The second must be held.
+// The second must be held, or fail if the confirmation cannot be ended. The size of the tree does not count.
 func TestLimitOfConfirmation(t *testing.T) {
 	for _, x := range []struct{ held, covered uint64 }{{200, 200 + BrakeFloor}, {5000, 5500}} {
 		f, ctx := newFixture(t), t.Context()
@@ -168,6 +168,10 @@ func TestLimitOfConfirmation(t *testing.T) {
 			t.Errorf("%+v: the brake is not armed", x)
 		}
 		f.want("a covered share", p.Admit(ctx, whole(x.covered)), nil, 0)
+		f.want("a covered share of a larger tree", p.Admit(ctx, Share{Doomed: x.covered, Total: x.covered + 1}), nil, 0)
+		f.refusal = cluster.EIO
+		f.want("a confirmation that cannot be ended", p.Admit(ctx, whole(x.covered+1)), cluster.EIO, 1)
+		f.refusal = nil
 		f.want("a larger share", p.Admit(ctx, whole(x.covered+1)), ErrHeld, 2)
 		if g := p.guard(); g.Confirmed || g.Held != whole(x.covered+1) {
 			t.Errorf("%+v: got the guard %+v", x, g)
@@ -316,6 +320,57 @@ func TestDeleteBlamesFullTrash(t *testing.T) {
 		gone, err := f.pass.Delete(t.Context(), req)
 		if !errors.Is(err, x.refusal) || gone[0] || strings.Contains(fmt.Sprint(err), "hawser rm free") != x.blames {
 			t.Errorf("%+v: got %v, %v", x, gone, err)
+		}
+	}
+}
+
+// TestOnlyOptionalTrashIsGivenUp refuses a deletion for lack of room. Only a pass with TrashOptional may try again without the trash.
+func TestOnlyOptionalTrashIsGivenUp(t *testing.T) {
+	f := newFixture(t)
+	req := requestFor(f.file("a"))
+	f.pass.Trash, f.refusal = time.Hour, cluster.ENOSPC
+	for optional, proposals := range map[bool]int{false: 1, true: 2} {
+		f.pass.TrashOptional = optional
+		_, err := f.pass.Delete(t.Context(), req)
+		f.want(fmt.Sprint("the trash is optional: ", optional), err, cluster.ENOSPC, proposals)
+	}
+}
+
+// TestDeleteDuringUpgrade checks that a command has no option that the previous release lacks.
+func TestDeleteDuringUpgrade(t *testing.T) {
+	f := newFixture(t)
+	f.pass.Level = func() cluster.Level { return cluster.Level10 }
+	if _, err := f.pass.Delete(t.Context(), requestFor(f.file("a"))); err != nil {
+		t.Fatal(err)
+	}
+	if c := f.proposed[0].(volume.DeleteEntries); c.SparesSeals || c.FreesQuota {
+		t.Errorf("proposed %+v", c)
+	}
+}
+
+// TestEndUserSealReportsBeginning checks that only a command that has succeeded counts as the beginning of an unsealing,
+// and that a seal which is ending already gets no command.
+func TestEndUserSealReportsBeginning(t *testing.T) {
+	for name, x := range map[string]struct {
+		seal          volume.Seal
+		refusal, want error
+		proposals     int
+		begun         bool
+	}{
+		"it begins":                   {proposals: 1, begun: true},
+		"it has begun":                {seal: volume.Seal{State: volume.Unsealing}},
+		"an administrator has sealed": {refusal: cluster.EPERM, proposals: 1},
+		"the command fails":           {refusal: cluster.EIO, want: cluster.EIO, proposals: 1},
+	} {
+		f := newFixture(t)
+		f.Proposer = func(c fsm.Body) ([]byte, error) {
+			f.proposed = append(f.proposed, c)
+			return nil, x.refusal
+		}
+		begun, err := EndUserSeal(t.Context(), f, &x.seal)
+		f.want(name, err, x.want, x.proposals)
+		if begun != x.begun {
+			t.Errorf("%s: the unsealing has begun: %t", name, begun)
 		}
 	}
 }

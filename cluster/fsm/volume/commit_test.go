@@ -159,3 +159,37 @@ func TestRulesCanBeSwitchedOff(t *testing.T) {
 		}
 	})
 }
+
+// TestCommitReportsGrowthWithHoles checks that only a commit that makes a file longer and leaves it with holes says so.
+func TestCommitReportsGrowthWithHoles(t *testing.T) {
+	e := newSealEnv(t)
+	for _, x := range []struct {
+		name string
+		off  uint64
+		want bool
+	}{
+		{"an append without holes", 4, false},
+		{"a write beyond the end", 100, true},
+		{"a write into the hole", 50, false},
+		{"an append after the hole", 101, true},
+	} {
+		e.events = nil
+		e.must("a", writeZeros(e.file, x.off, 1))
+		if got := slices.Contains(e.events, fsm.Event(EventGrown{Ino: e.file})); got != x.want {
+			t.Errorf("%s: published %#v", x.name, e.events)
+		}
+	}
+}
+
+// TestCommitBeginsWindowMarks writes a byte into a long file that is nearly all holes. Its window must be marked
+// for packing as soon as a commit asks for that, and not before.
+func TestCommitBeginsWindowMarks(t *testing.T) {
+	e := newSealEnv(t)
+	e.must("", SetAttr{Ino: e.file, Attr: cluster.SetAttr{Mask: cluster.SetSize, Size: WindowSize}})
+	for _, asks := range []bool{false, true} {
+		e.must("a", CommitExtents{Ino: e.file, Extents: []NewExtent{inline(0, []byte("x"))}, MarkWindows: asks, ReportBefore: !asks})
+		if _, marked := e.view.WindowMark(Written, Window{Ino: e.file}); marked != asks {
+			t.Errorf("MarkWindows is %t, and the window is marked: %t", asks, marked)
+		}
+	}
+}

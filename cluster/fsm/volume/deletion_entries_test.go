@@ -265,6 +265,49 @@ func TestDeletionsSpareUnfinishedSeal(t *testing.T) {
 	e.ends("the command of an old log", detach, cluster.OK)
 }
 
+// TestWhichDeletionsSpareSeal begins a seal that has yet to mark a file. The file must also stay if the seal is that of
+// its own directory, but the command of an old log must delete it as before.
+func TestWhichDeletionsSpareSeal(t *testing.T) {
+	e := newDeletionEnv(t)
+	e.begin(e.sub)
+	c := e.deletion(CausePurge, "sub/file")
+	c.SparesSeals = true
+	e.records("a seal of the file's directory", c, 0)
+
+	e = newDeletionEnv(t)
+	e.begin(e.top)
+	e.records("the command of an old log", e.deletion(CausePurge, "sub/file"), 1)
+}
+
+// TestMeasuredUnit moves a unit to the trash that the job has measured. The command must record the job's size,
+// and must refuse the unit if a seal has begun in it since.
+func TestMeasuredUnit(t *testing.T) {
+	for _, sealed := range []bool{false, true} {
+		e := newDeletionEnv(t)
+		c := e.detach("sub", 1000)
+		c.UnitSize = Usage{Bytes: 99, Inodes: 9}
+		if sealed {
+			e.begin(e.sub)
+			e.ends("a unit with a seal", c, cluster.ENOTEMPTY)
+			continue
+		}
+		if got := e.records("a measured unit", c, 1)[0].Size; got != c.UnitSize {
+			t.Errorf("recorded the size %+v, want %+v", got, c.UnitSize)
+		}
+	}
+}
+
+// TestBinWithoutQuotas moves a directory to the trash of a volume that has never had a quota. Nothing must be left to count.
+func TestBinWithoutQuotas(t *testing.T) {
+	e := newDeletionEnv(t)
+	c := e.detach("sub", 1000)
+	c.FreesQuota = true
+	e.records("a directory", c, 1)
+	if n := e.view.Uncounted(); n != 0 {
+		t.Errorf("%d directories wait for a count", n)
+	}
+}
+
 // binning returns the command that purges a path below /set into a bin that is free of quotas.
 func (e deletionEnv) binning(path string) DeleteEntries {
 	c := e.deletion(CausePurge, path)

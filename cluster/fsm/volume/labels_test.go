@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -154,4 +155,81 @@ func TestResidencyChangesNoResult(t *testing.T) {
 	if !seen[cluster.ELOCKED] || !seen[cluster.ESHARE] || !seen[cluster.EDELEG] || seen[cluster.ENOSPC] != mutation.Enabled {
 		t.Errorf("some refusals were not tried: %v", seen)
 	}
+}
+
+// bothViews returns the view of a volume, and a view in which fsm.Select omits no record.
+func (e *dataEnv) bothViews() []View { return []View{e.view, {struct{ fsm.Reader }{e.view.Reader}}} }
+
+// TestSelectedLocks lists the locks of an owner and of a client. Each list must have only their locks, and end when its caller says so.
+func TestSelectedLocks(t *testing.T) {
+	e := newSealEnv(t)
+	for i, holder := range []byte{8, 7, 8, 7, 7} {
+		at := 2 * uint64(i)
+		e.must("a", Lock{Ino: e.file, Owner: LockOwner{holder}, Client: uint64(holder), Start: at, End: at})
+	}
+	for _, v := range e.bothViews() {
+		for name, list := range map[string]func(func(*LockInfo) bool){
+			"OwnerLocks":  func(fn func(*LockInfo) bool) { v.OwnerLocks(e.file, LockOwner{7}, fn) },
+			"ClientLocks": func(fn func(*LockInfo) bool) { v.ClientLocks(e.file, 7, fn) },
+			"LocksOf":     func(fn func(*LockInfo) bool) { v.LocksOf(7, fn) },
+		} {
+			var starts []uint64
+			list(func(l *LockInfo) bool {
+				starts = append(starts, l.Start)
+				return len(starts) < 2
+			})
+			if want := []uint64{2, 6}; !slices.Equal(starts, want) {
+				t.Errorf("%s: got the locks at %v, want %v", name, starts, want)
+			}
+		}
+	}
+}
+
+// TestSelectedStates gives a file a reader, a writer and an open that denies writing. Each search must find only the states of its kind.
+func TestSelectedStates(t *testing.T) {
+	const reader, writer, denier = 1, 2, 3
+	e := newSealEnv(t)
+	e.must("a", granted(e.file, openState(reader, 7, ShareRead, 0), openState(writer, 8, ShareWrite, 0), openState(denier, 7, ShareRead, ShareWrite)))
+	for _, v := range e.bothViews() {
+		var ofClient []byte
+		v.StatesOf(e.file, 7, func(s *State) { ofClient = append(ofClient, s.Other[0]) })
+		if want := []byte{reader, denier}; !slices.Equal(ofClient, want) {
+			t.Errorf("the client has the states %v, want %v", ofClient, want)
+		}
+		for _, id := range []byte{reader, writer, denier} {
+			match := func(s *State) bool { return s.Other[0] == id }
+			if got := v.AnyDisturbing(e.file, match); got != (id == writer) {
+				t.Errorf("state %d disturbs: %t", id, got)
+			}
+			if got := v.AnyDenying(e.file, ShareWrite, match); got != (id == denier) {
+				t.Errorf("state %d denies writing: %t", id, got)
+			}
+			if v.AnyDenying(e.file, ShareRead, match) {
+				t.Errorf("state %d denies reading", id)
+			}
+		}
+	}
+}
+
+// TestUnlockOfInodeZero checks that an Unlock which would read the index by client fails, as it does in old logs.
+func TestUnlockOfInodeZero(t *testing.T) {
+	e := newSealEnv(t)
+	e.must("a", Lock{Ino: e.file, Client: 7})
+	e.ends("inode 0", Unlock{}, cluster.EINTERNAL)
+}
+
+// TestStateLimitOfBusyFile gives a file enough states to make their range resident. As for any other file, the limit
+// must apply only from the first audit on.
+func TestStateLimitOfBusyFile(t *testing.T) {
+	const limit = 100
+	lowerLimit(t, maxStates, limit)
+	e := newData(t)
+	defer e.close()
+	e.open("a", "n1")
+	ino := e.create("f")
+	for i := range limit + 1 {
+		e.ends("before the first audit", PutState{Ino: ino, State: scatteredState(i, StateOpen, ShareRead)}, cluster.OK)
+	}
+	e.must("", StepAudit{})
+	e.ends("after the first audit", PutState{Ino: ino, State: scatteredState(limit+1, StateOpen, ShareRead)}, cluster.ENOSPC)
 }

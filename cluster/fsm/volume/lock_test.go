@@ -177,3 +177,14 @@ func TestLockRefusals(t *testing.T) {
 	}
 	e.check()
 }
+
+// TestAdjacencyDoesNotWrap checks that a lock which reaches the last offset is not adjacent to the first.
+func TestAdjacencyDoesNotWrap(t *testing.T) {
+	l := LockInfo{Start: 5, End: math.MaxUint64}
+	if l.touches(0, 3) {
+		t.Error("the lock touches a range that ends before a gap")
+	}
+	if !l.touches(0, 4) {
+		t.Error("the lock does not touch the range before it")
+	}
+}

@@ -61,6 +61,49 @@ func TestNoScopeWithoutBody(t *testing.T) {
 	}
 }
 
+// TestScopeThroughNames resolves the scopes of removals and renames. Each must have the inodes that its names refer to,
+// and only a directory that moves to another parent may affect every read.
+func TestScopeThroughNames(t *testing.T) {
+	e := newSealEnv(t)
+	top, sub, file := uint64(e.top), uint64(e.sub), uint64(e.file)
+	for name, x := range map[string]struct {
+		body fsm.Body
+		want []uint64 // the keys, and then the inode of each name; nil if there is no scope
+	}{
+		"a removal":           {Remove{Dir: e.sub, Name: "file"}, []uint64{sub, RightsScope, file}},
+		"a hidden name":       {Remove{Dir: e.sub, Name: ".nfs000000000000006300000001"}, []uint64{sub, 0x63, RightsScope, sub}},
+		"a moved file":        {Rename{FromDir: e.sub, FromName: "file", ToDir: e.top, ToName: "new"}, []uint64{sub, top, RightsScope, file, top}},
+		"a renamed directory": {Rename{FromDir: e.top, FromName: "sub", ToDir: e.top, ToName: "new"}, []uint64{top, top, RightsScope, sub, top}},
+		"a moved directory":   {Rename{FromDir: e.top, FromName: "sub", ToDir: cluster.RootIno, ToName: "new"}, nil},
+	} {
+		var effect readlease.Effect
+		scoped := Effect(&effect, fsm.AppendCommand(nil, fsm.Envelope{}, x.body))
+		got := effect.Keys
+		for _, n := range effect.Names {
+			ino, nameScoped := e.view.Resolve(n)
+			got = append(got, ino)
+			scoped = scoped && nameScoped
+		}
+		if scoped != (x.want != nil) || scoped && !slices.Equal(got, x.want) {
+			t.Errorf("%s: got %v, %t; want %v", name, got, scoped, x.want)
+		}
+	}
+}
+
+// TestNoScopeForPartOfBody checks that every read waits for a command that lacks its last byte.
+func TestNoScopeForPartOfBody(t *testing.T) {
+	for _, body := range []fsm.Body{
+		Remove{Dir: 1, Name: "f"},
+		Rename{FromDir: 1, FromName: "f", ToDir: 1, ToName: "g"},
+		Lock{Ino: 2, State: &State{Kind: StateLock, Owner: []byte("owner")}},
+	} {
+		cmd := fsm.AppendCommand(nil, fsm.Envelope{}, body)
+		if Effect(new(readlease.Effect), cmd[:len(cmd)-1]) {
+			t.Errorf("%T has a scope", body)
+		}
+	}
+}
+
 // inodeScope returns the inodes in the scope of cmd. It returns false if cmd may affect any read,
 // or if cmd reaches an inode through a name.
 func inodeScope(cmd []byte) ([]uint64, bool) {

@@ -352,3 +352,20 @@ func TestUnlinkedDeadNode(t *testing.T) {
 		t.Error("not gone")
 	}
 }
+
+// TestAsideHoldsFile removes a file by giving it a hidden name. The file must stay after every writer has released it,
+// until that name is removed.
+func TestAsideHoldsFile(t *testing.T) {
+	e := newSealEnv(t)
+	hidden := fmt.Sprintf(".nfs%016x00000001", uint64(e.file))
+	e.must("a", Rename{FromDir: e.sub, FromName: "file", ToDir: e.sub, ToName: hidden, Aside: true})
+	e.must("a", ReleaseUnlinked{Inos: []cluster.Ino{e.file}})
+	if !isHeld(e.view.Reader, e.file) {
+		t.Error("the file can be reaped while it has its hidden name")
+	}
+	e.must("a", Remove{Dir: e.sub, Name: hidden})
+	if isHeld(e.view.Reader, e.file) {
+		t.Error("the file is still held without its hidden name")
+	}
+	e.check()
+}

@@ -348,3 +348,54 @@ func TestClientCountIsCapped(t *testing.T) {
 		}
 	}
 }
+
+// TestPeerOfClientName checks that a name yields an address only in the name space of its client's minor version.
+func TestPeerOfClientName(t *testing.T) {
+	m := enrolManager()
+	enrolled(t, m, "a", 1)
+	for v40, want := range map[bool]string{false: "192.0.2.1", true: ""} {
+		if got := m.PeerOf("a", v40); got != want {
+			t.Errorf("NFSv4.0: %t; got %q, want %q", v40, got, want)
+		}
+	}
+}
+
+// TestLongestExcuseHolds excuses a client several times. Only an excuse that ends later may replace the present one, and
+// that excuse must last until its end or until the client's first renewal since its start.
+func TestLongestExcuseHolds(t *testing.T) {
+	var c Client
+	for _, e := range []excuse{{1, 10}, {5, 20}, {7, 15}, {9, 20}} {
+		c.Excuse(e.from, e.until)
+	}
+	for _, x := range []struct {
+		renewed, now cluster.Time
+		want         bool
+	}{{4, 19, true}, {4, 20, false}, {5, 6, false}} {
+		c.Renew(x.renewed)
+		if got := c.isExcused(x.now); got != x.want {
+			t.Errorf("%+v: got %t", x, got)
+		}
+	}
+}
+
+// TestNoTimeToReconnectWithoutOutage checks that a client gets only its lease if there has been neither a takeover nor an outage.
+func TestNoTimeToReconnectWithoutOutage(t *testing.T) {
+	m := enrolManager()
+	m.cfg.Reconnect = 90 * second
+	c := enrolled(t, m, "a", 1)
+	if m.ExpireClient(c.ID, m.cfg.Lease+1) == nil {
+		t.Error("the client outlasts its lease")
+	}
+}
+
+// TestHoldsIsPerClient checks that a client holds a file by its own open or delegation, and not by another client's.
+func TestHoldsIsPerClient(t *testing.T) {
+	m, a, b := delegationHolders(t)
+	mustOpen(t, m, a, proto.ShareAccessRead, 0)
+	grantDelegation(t, m, a, another, proto.ShareAccessRead)
+	for _, f := range []vfs.File{theFile, another} {
+		if !m.Holds(a, f) || m.Holds(b, f) {
+			t.Errorf("%+v is held by its client: %t, and by another client: %t", f, m.Holds(a, f), m.Holds(b, f))
+		}
+	}
+}

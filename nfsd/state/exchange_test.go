@@ -222,3 +222,13 @@ func TestExchangeIDKeepsNameOfIdleClient(t *testing.T) {
 		}
 	}
 }
+
+// TestLinuxNeverStays checks that a Linux client counts as able to follow a volume, although it may not say so.
+func TestLinuxNeverStays(t *testing.T) {
+	for owner, want := range map[string]bool{"Linux NFSv4.1 host": false, "another system": true} {
+		c, _ := enrolWith(t, enrolManager(), ExchangeArgs{Owner: []byte(owner), Minor: 1, Stays: true})
+		if c.stays != want {
+			t.Errorf("%q stays: %t", owner, c.stays)
+		}
+	}
+}

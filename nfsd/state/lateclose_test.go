@@ -75,3 +75,38 @@ func TestGoldenLateClose(t *testing.T) {
 		t.Error("the close ends the record of another OPEN")
 	}
 }
+
+// TestLateCloseMatchesRecord plans the CLOSE of an open that has been upgraded. The proof must name the file, the client and
+// the latest record of the open. The proof of a first seqid must end only a record that has no later seqid.
+func TestLateCloseMatchesRecord(t *testing.T) {
+	r := newOpenRig(t, rigSeqids)
+	first := r.planClose(r.open("o", modeW, 0)).Proof
+	out := r.run(r.request("o", modeRW, 0))
+	rigWant(r, "the proof", r.planClose(out.Stateid).Proof, LateClose{
+		Volume: r.file.Volume, Ino: r.file.Ino, Gen: r.file.Gen, Client: r.c.ID, Epoch: r.m.cfg.Epoch,
+		Other: out.record.Other, Seq: 2, Request: out.record.Request,
+	})
+	rigWant(r, "the first proof ends a record without a seqid", first.Ends(first.Other, 0, 0), true)
+	rigWant(r, "the first proof ends the later record", first.Ends(first.Other, out.record.Seq, out.record.Request), false)
+}
+
+// TestLockStateIsPerFile checks that a lock state counts for its own file alone, from the start of its first LOCK.
+func TestLockStateIsPerFile(t *testing.T) {
+	r := newOpenRig(t, rigSeqids)
+	r.beginLock(r.lockRequest(r.open("o", modeRW, 0), "p"))
+	rigWant(r, "a lock state of the file", r.c.HasLockState(r.file), true)
+	rigWant(r, "a lock state of another file", r.c.HasLockState(r.withFile(2, 6).file), false)
+}
+
+// TestForgetOpenNeedsItsClientAndFile checks that an open is dropped only for its own client, file and stateid,
+// and that nothing of the open remains then.
+func TestForgetOpenNeedsItsClientAndFile(t *testing.T) {
+	r := newOpenRig(t, rigSeqids)
+	other := r.open("o", modeW, 0).Other
+	rigWant(r, "an unknown stateid", r.m.ForgetOpen(r.c, r.file, vfs.StateID{1}), false)
+	rigWant(r, "another client", r.m.ForgetOpen(r.withClient("other").c, r.file, other), false)
+	rigWant(r, "another file", r.m.ForgetOpen(r.c, r.withFile(2, 6).file, other), false)
+	rigWant(r, "the open", r.m.ForgetOpen(r.c, r.file, other), true)
+	rigWant(r, "the reserved modes", r.reserved(), sharePair{})
+	rigWant(r, "the client's opens", len(r.c.opens), 0)
+}

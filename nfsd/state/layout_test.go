@@ -15,6 +15,9 @@ func TestLayoutsOutliveFailover(t *testing.T) {
 			t.Errorf("minor version %d: want %v", minor, want)
 		}
 	}
+	if c := (&Client{Minor: 1}); c.MayHaveLayout(proto.ShareAccessWrite) {
+		t.Error("a new client may have a layout")
+	}
 }
 
 // TestLayoutReadsByUnrecordedStateid checks which stateids let a client read through a layout without a record: read-only
@@ -67,6 +70,7 @@ func TestLayoutIOByRecordedStateid(t *testing.T) {
 		"reader beside a writer":       {[]vfs.State{presented(vfs.StateOpen, vfs.ShareRead), writer(client)}, ok, mode},
 		"delegation":                   {[]vfs.State{presented(vfs.StateDelegation, vfs.ShareWrite)}, ok, ok},
 		"copy":                         {[]vfs.State{presented(vfs.StateCopy, vfs.ShareWrite)}, bad, bad},
+		"open of another client":       {[]vfs.State{{Other: sid.Other, Client: client + 1, Access: vfs.ShareWrite}}, bad, bad},
 		"lock alone":                   {[]vfs.State{presented(vfs.StateLock, vfs.ShareWrite)}, ok, mode},
 		"lock beside a writer":         {[]vfs.State{presented(vfs.StateLock, 0), writer(client)}, ok, ok},
 		"lock beside a foreign writer": {[]vfs.State{presented(vfs.StateLock, 0), writer(client + 1)}, ok, mode},

@@ -65,3 +65,62 @@ func TestDepartureNotices(t *testing.T) {
 		t.Error("the notices continue after the referral")
 	}
 }
+
+func allAbsent(vfs.VolumeID) bool { return true }
+
+// TestRemindersOfMove reminds a client of a volume. The notices must outlast a referral, and start again only after the
+// volume's next departure. A client that cannot follow must get none.
+func TestRemindersOfMove(t *testing.T) {
+	m := enrolManager()
+	c, v40 := enrolled(t, m, "a", 1), enrolled(t, m, "b", 0)
+	var now cluster.Time
+	remind := func(c *Client, when string, want int) {
+		t.Helper()
+		c.Remind(1, now)
+		c.NoteReferred(1)
+		notices := 0
+		for range maxNotices + 1 {
+			now += noticePause
+			if c.LeaseMoved(now, allAbsent) {
+				notices++
+			}
+		}
+		if notices != want {
+			t.Errorf("%s: got %d notices, want %d", when, notices, want)
+		}
+	}
+	remind(v40, "NFSv4.0", 0)
+	remind(c, "the first reminder", maxNotices)
+	remind(c, "the second reminder", 0)
+	m.NoteDeparture(1, now)
+	remind(c, "the next move", maxNotices)
+}
+
+// TestBusyClientGetsUrgentNotices checks that a busy client is told of a departed volume only if it is known to have state there.
+func TestBusyClientGetsUrgentNotices(t *testing.T) {
+	for departed, want := range map[vfs.VolumeID]bool{1: true, 2: false} {
+		m := enrolManager()
+		c := enrolled(t, m, "a", 1)
+		c.NoteFormerIDs([]uint64{9})
+		enrolledOpen(t, m, c, "o", vfs.File{Volume: 1, Ino: 5}, proto.ShareAccessRead)
+		m.NoteDeparture(departed, 0)
+		if got := c.LeaseMovedWhileBusy(noticePause+second, second, allAbsent); got != want {
+			t.Errorf("volume %d: got a notice: %t", departed, got)
+		}
+	}
+}
+
+// TestPostponedNotice postpones a notice that is due. It must wait for another pause, even for a request that has
+// passed the check without the mutex before. A negative time for being overdue lets a request pass that check.
+func TestPostponedNotice(t *testing.T) {
+	c := enrolled(t, enrolManager(), "a", 1)
+	c.Remind(1, 0)
+	c.PostponeNotices(noticePause)
+	const due = 2 * noticePause
+	if c.LeaseMoved(due-1, allAbsent) || c.LeaseMovedWhileBusy(due-1, -1, allAbsent) {
+		t.Error("the notice is sent early")
+	}
+	if !c.LeaseMoved(due, allAbsent) {
+		t.Error("the notice is not sent when it is due")
+	}
+}

@@ -225,3 +225,18 @@ func TestLockRetryFindsEitherRecord(t *testing.T) {
 		}
 	}
 }
+
+// TestOwnerOutlastsOneOfItsLocks closes the two files that an owner has locked. The owner must hold a lock until the
+// second CLOSE, and be forgotten then.
+func TestOwnerOutlastsOneOfItsLocks(t *testing.T) {
+	r := newOpenRig(t, rigV41)
+	next := r.withFile(2, 6)
+	first, last := r.open("o", modeR, 0), next.open("o", modeR, 0)
+	r.lock(first, "p", span{0, 9})
+	next.lock(last, "p", span{0, 9})
+	r.close(first)
+	_, st := r.m.ReleaseOwner(r.c, []byte("p"))
+	rigWant(r, "RELEASE_LOCKOWNER", st, proto.ErrLocksHeld)
+	next.close(last)
+	rigWant(r, "the known owners", len(r.c.locksByOwner), 0)
+}

@@ -274,3 +274,22 @@ func TestRecordLimitsAreChecked(t *testing.T) {
 		t.Errorf("an empty record yields %v", err)
 	}
 }
+
+// TestUnreadableRecordNamesNothing checks that a corrupt record yields neither an address nor a former id.
+func TestUnreadableRecordNamesNothing(t *testing.T) {
+	corrupt := vfs.ClientRecord{ID: 1, Record: []byte{0}}
+	if peer, former := PeerAtRisk(corrupt), PredecessorOf(corrupt); peer != "" || former != 0 {
+		t.Errorf("got the address %q and the former id %d", peer, former)
+	}
+}
+
+// TestExtensionSurvivesFailover checks that the Extension of a client is decoded whatever its minor version.
+func TestExtensionSurvivesFailover(t *testing.T) {
+	m := enrolManager()
+	m.cfg.Extend = func(_ *Client, ext []byte) (Extension, error) { return rawExt(ext), nil }
+	c := enrolled(t, m, "a", 1)
+	c.ext = rawExt("data")
+	if ext := failOver(t, m).Client(c.ID).ext; ext == nil || string(ext.AppendRecord(nil)) != "data" {
+		t.Errorf("got the extension %v", ext)
+	}
+}

@@ -162,3 +162,15 @@ func TestInheritedLockIsOfSnapshot(t *testing.T) {
 		rigWant(r, k.name, k.r.m.InheritedLock(k.r.c, k.sid, k.r.file), k.want)
 	}
 }
+
+// TestLearnSkipsOtherClients presents records that differ from the client's own only in their client. Neither an open
+// nor a lock state may be restored from them.
+func TestLearnSkipsOtherClients(t *testing.T) {
+	r := loadedOpenRig(t, rigV41)
+	own := r.restore("o", modeW, 0, issue{})
+	for _, record := range []vfs.State{r.recordOf(r.request("another", modeW, 0), issue{}), r.lockRecordOf(r.lockRequest(own, "p"))} {
+		record.Client++
+		r.learn(record)
+		rigWant(r, "another client's state is restored", r.knows(record.Other), false)
+	}
+}

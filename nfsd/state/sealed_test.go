@@ -165,3 +165,24 @@ func TestSnapshotDelegationKeepsItsAttributes(t *testing.T) {
 		t.Errorf("after the return (%v), the client sees %+v", st, m.Shown(a, old))
 	}
 }
+
+// TestSnapshotAttributesLastWhileDelegated checks that a client is sent the attributes of its delegation from the grant
+// on, also during a recall, and no longer after a revocation.
+func TestSnapshotAttributesLastWhileDelegated(t *testing.T) {
+	m, a, _ := delegationHolders(t)
+	old := theFile.At(3)
+	check := func(when string, want bool) {
+		t.Helper()
+		if got := m.Shown(a, old); (got != nil) != want {
+			t.Errorf("%s: the client sees %+v", when, got)
+		}
+	}
+	d := offerUnderSeal(m, a, old)
+	check("offered", false)
+	m.Grant(d)
+	m.Unseal(treeSeal, 0)
+	m.Recalls(0)
+	check("recalled", true)
+	m.revoke(d)
+	check("revoked", false)
+}

@@ -69,3 +69,50 @@ func TestSlotReleasesLargeReplies(t *testing.T) {
 		}
 	}
 }
+
+// TestUndoResumesParkedRetry undoes a request whose retry is parked. The retry must be resumed, and then be Fresh.
+func TestUndoResumesParkedRetry(t *testing.T) {
+	_, s := confirm(t, newManager(), 0, "a")
+	s.Begin(0, 1, Fingerprint{})
+	_, _, _, resumed := s.Begin(0, 1, Fingerprint{})
+	s.Undo(0)
+	if len(resumed) != 1 {
+		t.Error("the retry is still parked")
+	}
+	if got, _, _, _ := s.Begin(0, 1, Fingerprint{}); got != Fresh {
+		t.Errorf("got the outcome %v for the retry", got)
+	}
+}
+
+// TestOnlyNextRequestDisplaces checks that a request loses its slot only to the next request, and only between Occupy and
+// Vacate. The Vacate of a displaced request must leave the slot to its successor.
+func TestOnlyNextRequestDisplaces(t *testing.T) {
+	_, s := confirm(t, newManager(), 0, "a")
+	first, next := &Occupant{Volume: 7}, &Occupant{Volume: 8}
+	displace := func(what string, seq uint32, want *Occupant) {
+		t.Helper()
+		volume, abandoned := s.Abandoned(0, seq)
+		if abandoned != (want != nil) || abandoned && volume != want.Volume {
+			t.Errorf("%s: got the volume %d and %t", what, volume, abandoned)
+		}
+		s.Displace(0, seq)
+		if busy := s.slots[0].busy; busy != (want == nil) {
+			t.Errorf("%s: the slot is busy: %t", what, busy)
+		}
+	}
+	s.Begin(0, 1, Fingerprint{})
+	displace("before Occupy", 2, nil)
+	s.Occupy(0, first)
+	displace("a retry", 1, nil)
+	displace("the next request", 2, first)
+
+	s.Begin(0, 2, Fingerprint{})
+	s.Occupy(0, next)
+	if s.Vacate(0, first) || !s.AnyOccupant(func(o *Occupant) bool { return o == next }) {
+		t.Error("the displaced request still has the slot, or has removed its successor")
+	}
+	if !s.Vacate(0, next) {
+		t.Error("the successor has lost the slot")
+	}
+	displace("after Vacate", 3, nil)
+}

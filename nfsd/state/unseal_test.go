@@ -111,3 +111,32 @@ func TestUnsealWaitsOutRevocation(t *testing.T) {
 	m.Recalls(2*lease + 1)
 	wantUnsealWaitsFor(t, m, 2*lease+1, 0)
 }
+
+// TestFinishedUnsealIsForgotten lets a client return its delegation. Nothing of the recall may remain, so that
+// a later attempt under the same seal finds a new delegation.
+func TestFinishedUnsealIsForgotten(t *testing.T) {
+	m, a, _ := delegationHolders(t)
+	d := grantUnderSeal(t, m, a, theFile)
+	m.Unseal(treeSeal, 0)
+	m.Return(a, d.Stateid(), theFile)
+	m.Recalls(0)
+	if n := len(m.unseals.m); n != 0 {
+		t.Errorf("%d seals are remembered", n)
+	}
+	grantUnderSeal(t, m, a, another)
+	wantUnsealWaitsFor(t, m, 0, 1)
+}
+
+// TestUnsealSkipsRevokedDelegations checks that a delegation which is revoked while it queues is not recalled, and stays revoked.
+func TestUnsealSkipsRevokedDelegations(t *testing.T) {
+	m, a, _ := delegationHolders(t)
+	d := grantUnderSeal(t, m, a, theFile)
+	m.Unseal(treeSeal, 0)
+	m.revoke(d)
+	if due, _ := m.Recalls(0); len(due) > 0 {
+		t.Error("the delegation is recalled")
+	}
+	if st := m.Test(a, d.Stateid()); st != proto.ErrDelegRevoked {
+		t.Errorf("TEST_STATEID: got %v", st)
+	}
+}

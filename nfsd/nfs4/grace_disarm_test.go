@@ -59,6 +59,13 @@ func (fs *refusingFS) Unlock(r *vfs.Request, f vfs.File, l vfs.Lock) error {
 	return fs.FS.Unlock(r, f, l)
 }
 
+func (fs *refusingFS) PutState(r *vfs.Request, f vfs.File, s vfs.State) error {
+	if err := fs.refusal("PutState"); err != nil {
+		return err
+	}
+	return fs.FS.PutState(r, f, s)
+}
+
 // A plantedFile is a file in a grace period, whose records a test writes itself. The client "a" has created
 // and closed it before the recovery.
 type plantedFile struct {
@@ -177,6 +184,41 @@ func TestDisarmingFails(t *testing.T) {
 				t.Errorf("got %v, want %v", err, x.want)
 			}
 			p.wantLeft(p.old, x.left, nil, []byte{1})
+		})
+	}
+}
+
+// TestDisarmingLeavesNotes disarms a lock state with two locks, beside one of another owner. Only its own locks may get notes,
+// and only during a grace period. If a note cannot be stored, the locks must stay.
+func TestDisarmingLeavesNotes(t *testing.T) {
+	for name, x := range map[string]struct {
+		grace         bool
+		refusal       error
+		notes         int
+		states, locks []byte
+	}{
+		"during a grace period": {grace: true, notes: 2, states: []byte{5}, locks: []byte{5}},
+		"after a grace period":  {states: []byte{5}, locks: []byte{5}},
+		"the first note fails":  {grace: true, refusal: cluster.EIO, states: []byte{1, 5}, locks: []byte{1, 5, 10}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPlantedFile(t)
+			moved := vfs.State{Other: plantedID(1), Kind: vfs.StateLock, Client: p.old, Digest: vfs.LockOwner{1}}
+			p.plant(1, moved)
+			p.plant(5, vfs.State{Kind: vfs.StateLock, Client: p.old, Digest: vfs.LockOwner{5}})
+			if _, err := p.fs.Lock(p.req, p.file, vfs.Lock{Owner: moved.Digest, Client: p.old, Start: 10, End: 11}); err != nil {
+				t.Fatal(err)
+			}
+			p.grace.Store(x.grace)
+			p.refusing.next.Store(&refusedCall{"PutState", x.refusal})
+			if err := p.r.p.disarm(p.req, p.file, moved); !errors.Is(err, x.refusal) {
+				t.Errorf("got %v, want %v", err, x.refusal)
+			}
+			p.wantLeft(p.old, x.states, nil, x.locks)
+			notes := slices.DeleteFunc(p.r.states(p.fh), func(s vfs.State) bool { return s.Client != vfs.NoteClient })
+			if len(notes) != x.notes {
+				t.Errorf("got %d notes, want %d", len(notes), x.notes)
+			}
 		})
 	}
 }

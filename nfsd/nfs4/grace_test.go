@@ -1,10 +1,14 @@
 package nfs4
 
 import (
+	"bytes"
 	"sync/atomic"
 	"testing"
 
+	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/nfsd/oncrpc"
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // A recoveredWorld is a world whose next front-ends follow a recovery.
@@ -145,4 +149,67 @@ func TestReclaimAfterGrace(t *testing.T) {
 	w.grace.Store(false)
 	_, st := s.tryOpen(file.fh, reclaimOpen)
 	w.want("the reclaim", st, proto.ErrNoGrace)
+}
+
+// wireOf returns the Wire of a lock-owner.
+func wireOf(owner string) []byte { return append(make([]byte, 8), owner...) }
+
+// TestLockHolder checks that only a well-formed lock state, or a note that is not contested, names a holder.
+func TestLockHolder(t *testing.T) {
+	const client = 4711
+	note := func(wire []byte) vfs.State { return vfs.Lock{Client: client, Wire: wire, End: 1}.Note() }
+	contested := note(wireOf("p"))
+	contested.Owner[3] = 1 // the flag follows the range and the mode
+	for name, x := range map[string]struct {
+		state vfs.State
+		owner string
+		ok    bool
+	}{
+		"a lock state":                  {vfs.State{Kind: vfs.StateLock, Client: client, Owner: lockOwnerOf(1, "p")}, "p", true},
+		"a lock state of an empty name": {vfs.State{Kind: vfs.StateLock, Client: client, Owner: lockOwnerOf(1, "")}, "", true},
+		"a lock state without an owner": {vfs.State{Kind: vfs.StateLock, Client: client}, "", false},
+		"an open":                       {vfs.State{Kind: vfs.StateOpen, Client: client, Owner: lockOwnerOf(1, "p")}, "", false},
+		"a note":                        {note(wireOf("p")), "p", true},
+		"a note of an empty name":       {note(wireOf("")), "", true},
+		"a note without an owner":       {note(nil), "", false},
+		"a contested note":              {contested, "", false},
+	} {
+		id, owner, ok := lockHolder(&x.state)
+		if ok != x.ok || ok && (id != client || !bytes.Equal(owner, []byte(x.owner))) {
+			t.Errorf("%s: got the client %d, the owner %q and %t", name, id, owner, ok)
+		}
+	}
+}
+
+// A recordedFS has the same states for every file.
+type recordedFS struct {
+	vfs.FS
+	states []vfs.State
+}
+
+func (fs recordedFS) States(*vfs.Request, vfs.File) ([]vfs.State, error) { return fs.states, nil }
+
+// TestLockedBefore spoils one part at a time of the records that let a reclaim do without permission. Only the
+// client's own lock, with the same owner's open of enough access, may count, and nothing may for a Kerberos user.
+func TestLockedBefore(t *testing.T) {
+	r := newRig(t, nil)
+	client, former := r.p.state.Client(r.newSession("a").clientID), cluster.MakeClientID(1, 0, 4711)
+	for name, spoil := range map[string]func(open, lock *vfs.State, cred *oncrpc.Cred){
+		"nothing":                  func(_, _ *vfs.State, _ *oncrpc.Cred) {},
+		"Kerberos":                 func(_, _ *vfs.State, cred *oncrpc.Cred) { cred.GSS = new(oncrpc.GSSCred) },
+		"another client's lock":    func(_, lock *vfs.State, _ *oncrpc.Cred) { lock.Digest = r.p.digest("b", "p") },
+		"another client's open":    func(open, _ *vfs.State, _ *oncrpc.Cred) { open.Client++ },
+		"another owner's open":     func(open, _ *vfs.State, _ *oncrpc.Cred) { open.Owner = []byte("other") },
+		"an open with less access": func(open, _ *vfs.State, _ *oncrpc.Cred) { open.Access = proto.ShareAccessRead },
+		"no open":                  func(open, _ *vfs.State, _ *oncrpc.Cred) { open.Kind = vfs.StateDelegation },
+	} {
+		open := vfs.State{Kind: vfs.StateOpen, Client: former, Access: proto.ShareAccessBoth, Owner: []byte("o")}
+		lock := vfs.State{Kind: vfs.StateLock, Client: former, Owner: lockOwnerOf(1, "p"), Digest: r.p.digest(client.LockName(), "p")}
+		call := new(oncrpc.Call)
+		spoil(&open, &lock, &call.Cred)
+		c := &compound{p: r.p, fs: recordedFS{states: []vfs.State{open, lock}}, call: call, client: client}
+		if got := c.lockedBefore(&openArgs{access: proto.ShareAccessBoth, owner: []byte("o")}, vfs.File{}); got != (name == "nothing") {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
 }

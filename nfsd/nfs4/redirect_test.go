@@ -1,10 +1,13 @@
 package nfs4
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
+	"github.com/hawserfs/hawser/nfsd/state"
+	"github.com/hawserfs/hawser/vfs"
 )
 
 // expectMove sends a request, and compares its status and whether it has SEQ4_STATUS_LEASE_MOVED.
@@ -48,6 +51,81 @@ func TestIgnoredNotices(t *testing.T) {
 	}
 	expectMove(t, s, proto.ErrMoved, false, fh, size)
 	expectMove(t, s, proto.ErrDelay, true, fh, named(proto.OpLookup, "f"))
+}
+
+// TestOnlyRelayableRequestsAreDelayed checks that a longer request which begins like a probe is delayed, and that a request
+// whose repetition could not be relayed gets NFS4ERR_MOVED.
+func TestOnlyRelayableRequestsAreDelayed(t *testing.T) {
+	x := newStrayRig(t)
+	s, fh, size := x.from.newSession("Linux NFSv4.2 host"), putfh(x.root), getattr(proto.AttrSize)
+	expectMove(t, s, proto.ErrDelay, true, fh, simple(proto.OpGetfh), size)
+	minorCompoundAs(t, x.from.p, 2, user(0), s.sequence(1, 1), fh, size).is(proto.ErrMoved)
+}
+
+// TestPatienceWithNotices checks when a Linux client has ignored the notices for too long. That time counts for each
+// client and move, and begins again after a pause of maxRetryPause.
+func TestPatienceWithNotices(t *testing.T) {
+	x := newStrayRig(t)
+	s, other := x.from.newSession("Linux NFSv4.2 host"), x.from.newSession("Linux NFSv4.2 other")
+	after := func(pause time.Duration, s *sess, want proto.Status) {
+		t.Helper()
+		x.from.advance(pause)
+		expectMove(t, s, want, want == proto.ErrDelay, putfh(x.root), getattr(proto.AttrSize))
+	}
+	exhaustPatience := func() {
+		t.Helper()
+		after(noticePatience/2, s, proto.ErrDelay)
+		after(noticePatience/2, s, proto.ErrDelay)
+		after(1, s, proto.ErrMoved)
+	}
+	after(0, s, proto.ErrDelay)
+	exhaustPatience()
+	after(0, other, proto.ErrDelay)
+	after(maxRetryPause, s, proto.ErrDelay)
+	exhaustPatience()
+	watcher{x.from.p}.Unmounted(mustFile(t, x.from, x.root).Volume)
+	after(0, s, proto.ErrDelay)
+}
+
+// TestMisdirectedReclaim sends requests in a moved volume during a grace period. Each request of a reclaiming client must
+// get NFS4ERR_MOVED, and only the OPEN of such a Linux client may be reported, with its file and its migrant.
+func TestMisdirectedReclaim(t *testing.T) {
+	type report struct {
+		file    vfs.File
+		migrant uint64
+	}
+	reports := make(chan report, 8)
+	w := newRecoveredWorld(t)
+	w.r.newSession("another system")
+	old := w.r.newSession("Linux NFSv4.2 host")
+	fh := old.mustOpen(old.root(), openHow{create: true, name: "f", owner: "o"}).fh
+	file, fs, recovered := mustFile(t, w.r, fh), &switchingFS{FS: w.fs}, w.also
+	w.fs = fs
+	w.also = func(c *Config) {
+		recovered(c)
+		c.ReclaimMisdirected = func(_ context.Context, f vfs.File, migrant uint64) { reports <- report{f, migrant} }
+	}
+	w.beginGrace()
+	linux, other := w.r.mount(w.r.dial(), "Linux NFSv4.2 host", 1), w.r.mount(w.r.dial(), "another system", 1)
+	fresh := w.r.newSession("Linux NFSv4.2 fresh")
+	fs.moved.Store(true)
+
+	expectMove(t, linux, proto.ErrMoved, false, putfh(fh), getattr(proto.AttrSize))
+	expectMove(t, other, proto.ErrMoved, false, putfh(fh), openOp(other.clientID, reclaimOpen))
+	expectMove(t, fresh, proto.ErrDelay, true, putfh(fh), openOp(fresh.clientID, reclaimOpen))
+	withoutMigrant := &compound{p: w.r.p, client: new(state.Client), cur: file}
+	withoutMigrant.reportMisdirected()
+	if len(reports) > 0 {
+		t.Fatalf("got the report %+v", <-reports)
+	}
+
+	expectMove(t, linux, proto.ErrMoved, false, putfh(fh), openOp(linux.clientID, reclaimOpen))
+	if len(reports) != 1 {
+		t.Fatalf("got %d reports, want 1", len(reports))
+	}
+	if got, want := <-reports, (report{file, w.r.p.state.Client(linux.clientID).Migrant()}); got != want {
+		t.Errorf("got the report %+v, want %+v", got, want)
+	}
 }
 
 // TestUnsettledFollower lets a client that does not report its arrival probe a moved volume. It must hold back the return

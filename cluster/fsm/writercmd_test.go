@@ -44,3 +44,17 @@ func TestMalformedEngineCommands(t *testing.T) {
 		t.Errorf("the most sessions: got %v, or the session stays", err)
 	}
 }
+
+// TestFenceRetiresOnlyOnRequest fences a writer without the option Retired, and with both of its values. Only true may retire the writer.
+func TestFenceRetiresOnlyOnRequest(t *testing.T) {
+	for option, want := range map[string]bool{"": false, "\x00": false, "\x01": true} {
+		m := openTest(t, vfs.NewMem())
+		m.Apply([]cluster.Entry{
+			{Index: 1, Term: 1, Command: AppendCommand(nil, Envelope{}, &OpenWriter{Node: "n", Nonce: 1})},
+			{Index: 2, Term: 1, Command: append(AppendCommand(nil, Envelope{}, &FenceWriter{Writer: 1}), option...)},
+		})
+		if w := m.Writers()[0]; !w.Fenced || w.Retired != want {
+			t.Errorf("with the option %q: got %+v", option, w)
+		}
+	}
+}

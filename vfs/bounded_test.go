@@ -2,12 +2,14 @@ package vfs_test
 
 import (
 	"bytes"
+	"context"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/vfs"
 	"github.com/hawserfs/hawser/vfs/vfstest"
 )
@@ -108,16 +110,22 @@ func TestLargeCloneUnderAQuotaIsAllOrNothing(t *testing.T) {
 	}
 }
 
+// tinyExtents creates a file of size bytes, each of which is an extent.
+func (e *env) tinyExtents(size uint64) vfs.File {
+	f := e.create("f")
+	e.write(f, 0, []byte{1})
+	for n := uint64(1); n < size; n *= 2 {
+		e.wantErrno(e.Clone(req(), f, 0, f, n, min(n, size-n)), cluster.OK)
+	}
+	return f
+}
+
 func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
 	for _, class := range []cluster.Class{strict, relaxed} {
 		e := newEnv(t, class, nil)
 		e.group.do(t, volume.StepAudit{})
-		f := e.create("f")
-		e.write(f, 0, []byte{1})
 		const size = 2 * cluster.MaxInline
-		for n := uint64(1); n < size; n *= 2 {
-			e.wantErrno(e.Clone(req(), f, 0, f, n, n), cluster.OK)
-		}
+		f := e.tinyExtents(size)
 		want := make([]byte, size+100)
 		for i := range want {
 			want[i] = byte(i % 251)
@@ -129,4 +137,90 @@ func TestWriteOverTinyExtentsIsCommittedInPieces(t *testing.T) {
 			t.Errorf("%v: after %d commits, want the new data after a refusal and 3 pieces", class, commits)
 		}
 	}
+}
+
+// TestReplayOfWriteInPieces repeats a write of two pieces after another write. The replay must execute if the first
+// attempt has ended between the pieces, and must not if that attempt was complete.
+func TestReplayOfWriteInPieces(t *testing.T) {
+	const size = 2 * cluster.MaxInline
+	old, later := fill('a', size), fill('z', size)
+	for name, c := range map[string]struct {
+		cancelAt, commits int // the first commit is the one that is refused
+		errno             cluster.Errno
+		written           int
+		afterReplay       []byte
+	}{
+		"complete":    {commits: 3, written: size, afterReplay: later},
+		"interrupted": {cancelAt: 2, commits: 2, errno: cluster.EAGAIN, written: size / 2, afterReplay: old},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newBoundedEnv(t)
+			f := e.tinyExtents(cluster.MaxInline + 1)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			commits := 0
+			e.before(volume.KindCommitExtents, func() {
+				commits++
+				if commits == c.cancelAt {
+					cancel()
+				}
+			})
+			r := vfs.NewRequest(ctx, vfs.Cred{})
+			r.SetOrigin(originOf(1, 0), false)
+			e.wantErrno(errOf(e.Write(r, f, 0, old)), c.errno)
+			if commits != c.commits {
+				t.Errorf("got %d commits, want %d", commits, c.commits)
+			}
+			if got := bytes.Count(e.read(f, 0, size), old[:1]); got != c.written {
+				t.Errorf("%d bytes are written, want %d", got, c.written)
+			}
+
+			e.write(f, 0, later)
+			replay := req()
+			replay.SetOrigin(originOf(1, 0), true)
+			e.wantErrno(errOf(e.Write(replay, f, 0, old)), cluster.OK)
+			e.wantContent(f, c.afterReplay)
+		})
+	}
+}
+
+// TestWriteIsPutAgainAfterSetChange lets the first puts of a write name an epoch that their set does not have.
+// Pieces help neither a write over few extents nor one that is a single piece, so each must be put again as a whole.
+func TestWriteIsPutAgainAfterSetChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		extents           uint64
+		size, stale, puts int
+		errno             cluster.Errno
+	}{
+		"over few extents":          {extents: 1, size: 3 * cluster.MaxInline, stale: 1, puts: 2},
+		"one piece, until it fails": {extents: volume.MaxPunch + 1, size: cluster.MaxInline, stale: 20, puts: 6, errno: cluster.EAGAIN},
+	} {
+		t.Run(name, func(t *testing.T) {
+			placer := &stalePlacer{stale: c.stale}
+			e := newEnv(t, strict, func(cfg *vfs.Config) {
+				placer.blobs, cfg.Placer = cfg.Placer.(*blobs), placer
+				cfg.MaxInlineBytes = 1 // a piece needs a blob too
+			})
+			f := e.tinyExtents(c.extents)
+			e.wantErrno(errOf(e.Write(req(), f, 0, fill('a', c.size))), c.errno)
+			if e.blobs.puts != c.puts {
+				t.Errorf("got %d puts, want %d", e.blobs.puts, c.puts)
+			}
+		})
+	}
+}
+
+// A stalePlacer reports a wrong epoch for its first puts.
+type stalePlacer struct {
+	*blobs
+	stale int // the number of such puts that remain
+}
+
+func (p *stalePlacer) Place(ctx context.Context, g cluster.GroupID, o placement.Options, alloc func() (cluster.BlobID, error), data [][]byte) (placement.Placed, []cluster.BlobID, error) {
+	placed, abandoned, err := p.blobs.Place(ctx, g, o, alloc, data)
+	if p.stale > 0 {
+		p.stale--
+		placed.Epoch++
+	}
+	return placed, abandoned, err
 }

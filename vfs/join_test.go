@@ -19,6 +19,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/datastore/placement"
 	"github.com/hawserfs/hawser/internal/mutation"
+	"github.com/hawserfs/hawser/internal/optrace"
 	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/vfs"
@@ -172,14 +173,104 @@ func TestStreamsAreJoined(t *testing.T) {
 	}
 }
 
+// TestStreamIsJoinedWithoutOrigins sends two spans of writes that have no results to store.
+func TestStreamIsJoinedWithoutOrigins(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newStreamEnv(t, strict)
+		for i := range uint64(8) {
+			e.sendAs(req(), i*mebibyte, mebibyte)
+		}
+		e.finish()
+		if got := e.commits.Load(); got != 3 {
+			t.Errorf("got %d commits, want 3", got)
+		}
+	})
+}
+
+// TestStreamIsJoinedAroundOtherWrite lets another user write to the file while a batch gathers.
+func TestStreamIsJoinedAroundOtherWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newStreamEnv(t, strict)
+		e.sendStream(2, mebibyte)
+		e.sendAs(e.request(t.Context(), vfs.Cred{UID: 7}), 41*mebibyte, mebibyte)
+		e.send(2*mebibyte, mebibyte)
+		e.finish()
+		if got, want := e.blobLens(), []int{mebibyte, 2 * mebibyte, mebibyte}; !slices.Equal(got, want) {
+			t.Errorf("the blobs have %v bytes, want %v", got, want)
+		}
+	})
+}
+
+// TestJoinedWritesAheadOfReplica joins writes that the local replica does not apply. Each must count as executed,
+// and its request must have the new attributes without waiting for the replica.
+func TestJoinedWritesAheadOfReplica(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		lagging, g, root := newLaggingVolume(t, noLease)
+		created, err := lagging.Create(req(), root, "f", vfs.CreateArgs{Type: cluster.TypeRegular})
+		lagging.wantErrno(err, cluster.OK)
+		lagging.wantErrno(errOf(lagging.Getattr(req(), created.File)), cluster.OK)
+		applied := g.Applied()
+		g.faults(func([]byte) fault {
+			time.Sleep(putTime)
+			return none
+		})
+		e := &streamEnv{env: lagging, file: created.File}
+		e.sendStream(3, 100)
+		e.running.Wait()
+		for i, size := range []uint64{100, 300, 300} {
+			e.wantErrno(e.sent[i].err, cluster.OK)
+			if e.UnknownOrigin(root.Volume, originOf(1, i)) {
+				t.Errorf("write %d counts as new", i)
+			}
+			a, err := e.Getattr(e.sent[i].r, e.file)
+			e.wantErrno(err, cluster.OK)
+			if a.Size != size {
+				t.Errorf("the request of write %d sees %d bytes, want %d", i, a.Size, size)
+			}
+		}
+		if g.Applied() != applied {
+			t.Error("a request has waited for the replica")
+		}
+	})
+}
+
+// TestJoinedWritesAreTraced sends a lone write, the first write of a batch and one that follows it.
+func TestJoinedWritesAreTraced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		e := newStreamEnv(t, strict)
+		var traces [3]optrace.Trace
+		for i := range traces {
+			r, trace := e.request(t.Context(), vfs.Cred{}), &traces[i]
+			trace.Start(trace.Client)
+			trace.Enter(optrace.Other)
+			r.SetTrace(trace)
+			e.sendAs(r, uint64(i*mebibyte), mebibyte)
+		}
+		e.finish()
+		for i, want := range [][optrace.NumPhases]time.Duration{
+			{optrace.Stores: putTime},
+			{optrace.Writes: putTime, optrace.Stores: putTime},
+			{optrace.Writes: 2 * putTime},
+		} {
+			if got := traces[i].Spent; got != want {
+				t.Errorf("write %d has spent %v, want %v", i, got, want)
+			}
+			if last := traces[i].Enter(optrace.Queue); last != optrace.Other {
+				t.Errorf("write %d has ended in the phase %v", i, last)
+			}
+		}
+	})
+}
+
 // TestBatchesAreBounded sends more small writes than one command can carry. None may fall back to a commit of its own.
 func TestBatchesAreBounded(t *testing.T) {
 	for name, c := range map[string]struct {
 		size, step, count int
 		commits           int32
 	}{
-		"by their number":       {size: 100, step: 200, count: 256, commits: 2},
-		"by their inline bytes": {size: cluster.MaxInline, step: cluster.MaxInline + 1, count: 96, commits: 3},
+		"by their number":             {size: 100, step: 200, count: 256, commits: 2},
+		"by their inline bytes":       {size: cluster.MaxInline, step: cluster.MaxInline + 1, count: 96, commits: 3},
+		"at exactly the inline bound": {size: cluster.MaxInline, step: cluster.MaxInline + 1, count: 33, commits: 2},
 	} {
 		bubble.Run(t, name, func(t *testing.T) {
 			e := newStreamEnv(t, strict)

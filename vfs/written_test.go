@@ -28,6 +28,17 @@ func TestWrittenFileIsReadFromCache(t *testing.T) {
 	}
 }
 
+func TestWriteIsCachedFromOneFrame(t *testing.T) {
+	e := newEnv(t, strict, cachingWrites)
+	f := e.create("f")
+	for _, size := range []int{blobcache.Frame - 1, blobcache.Frame} {
+		e.write(f, 0, fill('a', size))
+		if cached := e.cachedBytes() > 0; cached != (size == blobcache.Frame) {
+			t.Errorf("a write of %d bytes is cached: %v", size, cached)
+		}
+	}
+}
+
 // TestCachedWriteIsReplacedElsewhere has a second node overwrite, truncate and remove what the first has cached.
 func TestCachedWriteIsReplacedElsewhere(t *testing.T) {
 	a := newEnv(t, strict, cachingWrites)

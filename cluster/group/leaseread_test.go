@@ -31,18 +31,28 @@ func TestCurrentAfterReceivedEntries(t *testing.T) {
 	command := func(key byte) *raft.Log {
 		return &raft.Log{Index: 11, Term: 2, Type: raft.LogCommand, Data: []byte{key}}
 	}
+	byName := LeaseConfig{
+		Effect: func(e *readlease.Effect, cmd []byte) bool {
+			e.Names = append(e.Names, readlease.Name{Text: string(cmd), Use: readlease.Changes})
+			return true
+		},
+		Resolve: func(n readlease.Name) (uint64, bool) { return uint64(n.Text[0]), true },
+	}
 	barrier := &raft.Log{Index: 11, Term: 2, Type: raft.LogBarrier}
 	for name, c := range map[string]struct {
 		leases         LeaseConfig
 		appends        []*raft.Log
 		forKey, forAll bool
 	}{
-		"nothing":          {LeaseConfig{Effect: firstByteScope}, nil, true, true},
-		"the key":          {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x')}, false, false},
-		"another key":      {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('y')}, true, false},
-		"unscoped command": {LeaseConfig{Effect: unscoped}, []*raft.Log{command('y')}, false, false},
-		"no scopes":        {LeaseConfig{}, []*raft.Log{command('y')}, false, false},
-		"replaced command": {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x'), barrier}, true, true},
+		"nothing":                 {LeaseConfig{Effect: firstByteScope}, nil, true, true},
+		"the key":                 {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x')}, false, false},
+		"another key":             {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('y')}, true, false},
+		"unscoped command":        {LeaseConfig{Effect: unscoped}, []*raft.Log{command('y')}, false, false},
+		"no scopes":               {LeaseConfig{}, []*raft.Log{command('y')}, false, false},
+		"replaced command":        {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x'), barrier}, true, true},
+		"replaced by another key": {LeaseConfig{Effect: firstByteScope}, []*raft.Log{command('x'), command('y')}, true, false},
+		"the key's name":          {byName, []*raft.Log{command('x')}, false, false},
+		"another name":            {byName, []*raft.Log{command('y')}, true, false},
 	} {
 		r := detachedReads(c.leases, new(time.Duration))
 		for _, entry := range c.appends {

@@ -258,6 +258,42 @@ func TestLeaderAnswersFollowers(t *testing.T) {
 	})
 }
 
+// TestOnlyWholeLogNamesBarrier asks for an index while the log ends with a barrier. No state machine reaches that entry, so
+// a read would wait for the next command if it got that index.
+func TestOnlyWholeLogNamesBarrier(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newIdleLeaseCluster(t)
+		c.lead.repeatBarrier()
+		time.Sleep(settleTime)
+		for head, want := range map[byte]uint64{allowLease: c.lead.Applied(), wholeLog: c.lead.Applied() + 1} {
+			index, err := c.follower.askLeader([]byte{head})
+			noError(t, err)
+			if index != want {
+				t.Errorf("header %d: got the index %d, want %d", head, index, want)
+			}
+		}
+	})
+}
+
+// TestReadIndexBringsCommitIndex keeps the leader from announcing its commits. A follower that asks for a read index must
+// still reach that index without waiting for a timer.
+func TestReadIndexBringsCommitIndex(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, _ := idleCluster(t, func(cfg *Config) { cfg.CommitTimeout, cfg.idlePause = time.Hour, time.Hour })
+		follower := c.nodes[1].group
+		for range 3 { // a pipeline that has just opened sends the commit index anyway
+			want := c.propose(c.nodes[0], "x=1")
+			time.Sleep(2 * maxRest)
+			index, err := follower.ReadIndex(t.Context())
+			noError(t, err)
+			synctest.Wait()
+			if index != want || follower.Applied() != want {
+				t.Errorf("the follower got the index %d and has applied %d, want %d", index, follower.Applied(), want)
+			}
+		}
+	})
+}
+
 // joinInTurn lets three callers arrive during a coalescer's first round. Each round takes a second. It returns the
 // number of each caller's round, and the time until the coalescer is idle.
 func joinInTurn(t *testing.T) (got [3]uint64, took time.Duration) {

@@ -281,9 +281,10 @@ func TestReadIndexBringsCommitIndex(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, _ := idleCluster(t, func(cfg *Config) { cfg.CommitTimeout, cfg.idlePause = time.Hour, time.Hour })
 		follower := c.nodes[1].group
-		for range 3 { // a pipeline that has just opened sends the commit index anyway
+		c.kill(c.nodes[2]) // no entry is committed before the follower has it
+		for range 3 {      // a pipeline that has just opened sends the commit index anyway
 			want := c.propose(c.nodes[0], "x=1")
-			time.Sleep(2 * maxRest)
+			synctest.Wait()
 			index, err := follower.ReadIndex(t.Context())
 			noError(t, err)
 			synctest.Wait()

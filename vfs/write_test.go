@@ -186,6 +186,8 @@ func TestBlobIsReleasedOnceItsOutcomeIsKnown(t *testing.T) {
 		}
 	}
 	failPut := func(e *streamEnv, _ context.CancelFunc) {
+		e.blobs.mu.Lock()
+		defer e.blobs.mu.Unlock()
 		e.blobs.fail = func() error {
 			e.blobs.fail = nil
 			return cluster.EAGAIN

@@ -134,10 +134,14 @@ func TestScaleDirectory(t *testing.T) {
 		files, size>>20, most>>20, made/time.Duration(files), listed.Round(time.Millisecond), longest.Round(time.Microsecond), found)
 }
 
+// diskSize adds up the files of an open store, whose compactions remove files meanwhile.
 func diskSize(dir string) (n int64, err error) {
-	err = filepath.Walk(dir, func(_ string, info os.FileInfo, err error) error {
-		if err == nil {
+	err = filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		switch {
+		case err == nil:
 			n += info.Size()
+		case path != dir && errors.Is(err, os.ErrNotExist):
+			return nil
 		}
 		return err
 	})

@@ -1,9 +1,7 @@
 package volume
 
 import (
-	"io/fs"
 	"math/rand/v2"
-	"path/filepath"
 	"testing"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -35,18 +33,14 @@ func TestPackedBytesLeaveTheState(t *testing.T) {
 		e.must("a", CommitExtents{Ino: ino, Extents: []NewExtent{inline(uint64(i)*4096, p)}})
 		e.log = e.log[:0]
 	}
-	taken := func() (n int64) {
+	taken := func() int64 {
 		if _, _, err := m.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-			if err == nil && !d.IsDir() {
-				if info, err := d.Info(); err == nil { // it may be gone
-					n += info.Size()
-				}
-			}
-			return nil
-		})
+		n, err := diskSize(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
 		return n
 	}
 	if n := taken(); n < pages*4096 {

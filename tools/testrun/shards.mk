@@ -71,8 +71,9 @@ byLetter = $(patsubst shard-$1-%,-run '^Test[%]',$(filter-out shard-$1,$@))
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
 
 system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
-system_PROGRAMS    = minio weed helm kube-apiserver etcd unpacked/directory $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),unpacked/udev python/packages.txt)
-SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|^TestRecipe|^TestUpgradeOfFullCluster|^TestLoneRestartInOldCluster)
+system_PROGRAMS    = minio weed $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),helm kube-apiserver etcd unpacked/directory unpacked/udev python/packages.txt)
+FULL_ONLY   = ^TestRecipe|^TestUpgradeOfFullCluster|^TestLoneRestartInOldCluster|^TestChart$$|^TestActiveDirectory$$|^TestQualify$$
+SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|$(FULL_ONLY))
 shard-system $(system_PARTS:%=shard-%):
 	@$(SHARD_TEST) $(call byLetter,system) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 

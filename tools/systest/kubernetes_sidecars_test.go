@@ -94,7 +94,7 @@ func (k *kubeCluster) checkPermissions(sidecars ...string) {
 		var log string
 		k.wait(kubeLimit, "the "+sidecar+" to become the leader", func() (err error) {
 			log, err = k.kubectl("logs", pod, "--container", sidecar)
-			if err == nil && !strings.Contains(log, "successfully acquired lease") {
+			if err == nil && !strings.Contains(log, "Successfully acquired lease") {
 				err = fmt.Errorf("its log is:\n%s", log)
 			}
 			return err

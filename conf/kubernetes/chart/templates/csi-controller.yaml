@@ -61,6 +61,8 @@ spec:
             - --timeout=60s
             {{- if eq $name "resizer" }}
             - --handle-volume-inuse-error=false
+            {{- else if eq $name "snapshotter" }}
+            - --feature-gates=CSIVolumeGroupSnapshot=false
             {{- end }}
           resources:
             requests: {cpu: 10m, memory: 32Mi}

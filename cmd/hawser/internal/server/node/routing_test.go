@@ -106,6 +106,7 @@ func TestAdminAcrossPools(t *testing.T) {
 		t.Errorf("check: got %+v, want both volumes and each replica once", sum)
 	}
 
+	ctx = within(t) // one deadline is too short for the whole test under the race detector
 	await := func(j api.BackupJob, err error) {
 		t.Helper()
 		must(nil, err)
@@ -147,6 +148,7 @@ func TestAdminAcrossPools(t *testing.T) {
 	if sum := far.scrubCompletely(api.ScrubRequest{Store: store}, 0); !restored() {
 		t.Errorf("scrub did not restore the copy of another pool's volume: %+v", sum)
 	}
+	ctx = within(t)
 	holder.use(func(c *client.Client) {
 		dir, err := c.Walk(ctx, "/main")
 		must(nil, err)

@@ -13,20 +13,5 @@
 //
 // # The tests behind the figures
 //
-// These tests, of this package and others, measure Hawser. docs/dev/measuring.md has the methods of the published figures.
-//
-//   - Compared with CephFS: TestAgainstPeers, TestAgainstCephFSChanges, TestAgainstCephFSCold,
-//     TestAgainstCephFSCrowd
-//   - Scaling with the nodes: TestAgainstLinkRate
-//   - Features: TestAgainstNoSnapshots, TestAgainstNoMonitoring, TestAgainstNoAccessLog, TestAgainstRclone,
-//     BenchmarkPropose, TestAgainstRsync, TestAgainstTreeCommands
-//   - Security: TestAgainstOpenCluster, BenchmarkBulk, TestAgainstPlainBackup
-//   - RDMA: make compare-rdma
-//   - Client set-up: TestRecipeForReadAhead, TestRecipesForPython
-//   - An aged cluster: TestAgainstFreshCluster; HAWSER_AGE_ROUNDS sets the number of rounds
-//   - Failover: TestStalls, which make latency FAULTS=5 runs, and TestSoak
-//   - Many files: TestAgainstManyFiles
-//   - Idle nodes, and CPU per commit: TestAgainstOneVolume, TestAgainstClusterSize, TestAgainstPoolCount
-//   - Clients of one node: TestClientCost in the full tier with HAWSER_CLIENTS=5000, and TestCrowd
-//   - How evenly disks fill: TestDisksFillEvenly, TestClusterFillsEvenly
+// docs/dev/measuring.md names the tests that measure Hawser, and has the methods of the published figures.
 package systest

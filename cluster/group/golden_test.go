@@ -29,7 +29,7 @@ var golden = flag.Bool("golden", false, "make the golden files anew")
 const goldenDir = "../../testdata/golden"
 
 // unreleasedGolden is the only set that -golden may write.
-const unreleasedGolden = "v11/"
+const unreleasedGolden = "v12/"
 
 // A goldenState is a state machine with what has led to its golden state.
 type goldenState struct {

@@ -21,6 +21,7 @@ var released = map[string]string{
 	"golden/v8":  "b7684d06162908e97b7405585e4f14627ca2e803a09f72fb03e6e2123f12f128",
 	"golden/v9":  "d2e871e94835bb9ea7c961489aee3becddadfbb03db8291794a30ae0bfc3fb28",
 	"golden/v10": "99f7d291a5eb5c33a9c2952115066a4ee7d5f620b3315ed425a88c38569aa5ec",
+	"golden/v11": "7c9433230e5f989fef014b23b5e79aabee20515e4b5b526d0b185b8a19db9a3b",
 }
 
 // TestReleasedFilesAreFrozen checks that no file of a release is changed, added or removed.

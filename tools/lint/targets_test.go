@@ -86,7 +86,10 @@ func commandsOfAllTurns(t *testing.T, targets ...string) (commands []command) {
 var shardedPackages = []string{"tools/systest", "cmd/hawser/internal/server/faulttest"}
 
 // fullTierTests are the tests of shardedPackages that take too long for CI. Only `make test-full` must run them.
-var fullTierTests = []string{"TestLoneRestartInOldCluster", "TestMutations", "TestRecipeForReadAhead", "TestRecipesForPython", "TestSlurm", "TestUpgradeOfFullCluster"}
+var fullTierTests = []string{
+	"TestActiveDirectory", "TestChart", "TestLoneRestartInOldCluster", "TestMutations", "TestQualify",
+	"TestRecipeForReadAhead", "TestRecipesForPython", "TestSlurm", "TestUpgradeOfFullCluster",
+}
 
 // TestEveryTestRuns checks that some turn of CI's targets, and `make test-full`, select each test. Benchmarks
 // need an idle machine, and must belong to a target of their own. A test that is selected and then skips itself

@@ -8,7 +8,7 @@ require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/cockroachdb/crlib v0.0.0-20260823170307-44ef894cf300
 	github.com/cockroachdb/datadriven v1.0.3
-	github.com/cockroachdb/errors v1.14.0
+	github.com/cockroachdb/errors v1.14.1
 	// Pebble's compressors and data structures (minlz, snappy, btreemap and tokenbucket) stay at the
 	// versions that this release requires, because stored data depends on them.
 	github.com/cockroachdb/pebble/v2 v2.1.7
@@ -16,7 +16,7 @@ require (
 	github.com/coreos/go-systemd/v22 v22.8.0
 	github.com/dchest/siphash v1.2.3
 	github.com/dustin/go-humanize v1.1.0
-	github.com/erofs/go-erofs v0.3.1
+	github.com/erofs/go-erofs v0.3.2
 	github.com/go-analyze/charts v0.6.4
 	github.com/go-git/go-billy/v5 v5.9.2
 	github.com/go-git/go-git/v5 v5.19.5
@@ -32,8 +32,8 @@ require (
 	github.com/hashicorp/raft-wal v0.4.2
 	github.com/jcmturner/gofork v1.7.6
 	github.com/jcmturner/gokrb5/v8 v8.4.4
-	github.com/klauspost/reedsolomon v1.15.0
-	github.com/mattn/go-runewidth v0.0.34
+	github.com/klauspost/reedsolomon v1.15.1
+	github.com/mattn/go-runewidth v0.0.35
 	github.com/minio/minio-go/v7 v7.4.1
 	github.com/minio/sio v0.5.1
 	github.com/prometheus/client_golang v1.25.0
@@ -44,7 +44,7 @@ require (
 	github.com/spf13/viper v1.21.0
 	github.com/vbauerster/mpb/v8 v8.17.1
 	github.com/vishvananda/netlink v1.3.1
-	github.com/willscott/go-nfs v0.1.0
+	github.com/willscott/go-nfs v0.1.1
 	github.com/yuin/goldmark v1.8.8
 	go.etcd.io/bbolt v1.5.1
 	go.uber.org/goleak v1.3.0
@@ -61,7 +61,7 @@ require (
 )
 
 require (
-	dario.cat/mergo v1.0.2 // indirect
+	dario.cat/mergo v1.1.0 // indirect
 	github.com/DataDog/zstd v1.5.7 // indirect
 	github.com/Microsoft/go-winio v0.6.4 // indirect
 	github.com/ProtonMail/go-crypto v1.5.2 // indirect

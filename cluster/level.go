@@ -9,8 +9,8 @@ package cluster
 // machine applies a command.
 type Level uint16
 
-// The feature levels. Their numbers are stored. Releases 0.1 to 0.7 have the levels 1, 5, 6, 7, 8, 9
-// and 10. Only the replay of old logs and the opening of old data name a level below OldestLevel.
+// The feature levels. Their numbers are stored. Releases 0.1 to 0.8 have the levels 1, 5, 6, 7, 8, 9,
+// 10 and 11. Only the replay of old logs and the opening of old data name a level below OldestLevel.
 const (
 	Level1  Level = 1 // also the level of data that records none
 	Level2  Level = 2
@@ -23,10 +23,11 @@ const (
 	Level9  Level = 9
 	Level10 Level = 10
 	Level11 Level = 11
+	Level12 Level = 12
 
 	// OldestLevel is the lowest level at which this program serves, which is that of the previous
 	// release. It also opens data of every lower level, and raises that level before it serves.
-	OldestLevel = Level10
+	OldestLevel = Level11
 	// NewestLevel is the highest level that this program supports.
-	NewestLevel = Level11
+	NewestLevel = Level12
 )

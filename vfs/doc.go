@@ -25,7 +25,7 @@
 //
 // The proposer executes every change as a command of this front-end's session in the volume
 // (package writer). A call gives the command the Origin of its request, so a retransmission gets
-// the stored result on any node (replay.go). It also splits a large truncation, hole or clone into
+// the stored result on any node (retransmit.go). It also splits a large truncation, hole or clone into
 // bounded commands (truncate.go, range.go). The admission first refuses what cannot fit, and a change
 // that must fail is handled as a read (refusal.go).
 //

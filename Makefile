@@ -172,7 +172,7 @@ compat: packages build $(BIN)/apidiff
 	$(GO) tool nm $(BIN)/hawser | { ! grep -E 'internal/mutation\.|loweredLimits|replacedHash'; }
 
 ## size: print the lines of product code and the number of exported names, now and at the last release
-LAST_RELEASE := a3df716f
+LAST_RELEASE := 037e7c4a
 size:
 	@$(GO) run ./tools/size $(LAST_RELEASE)
 

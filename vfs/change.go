@@ -179,7 +179,7 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 		return from, to, cluster.EEXIST
 	}
 	cmd := volume.Rename{Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName, Dated: true}
-	if ino := volume.AsideIno(toName); ino != 0 && s.cfg.Level() >= volume.FeatureAsides.Level {
+	if ino := volume.AsideIno(toName); ino != 0 {
 		hasOpens := r.unopened.file != fromDir // an NFSv3 client may use the file after another client's open has ended
 		cmd.Aside, cmd.Machine, cmd.Opened = true, r.machine.String(), hasOpens && c.m.opens.has(ino)
 	}

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -59,8 +57,6 @@ func (x *Exports) Refresh() error {
 	if err != nil {
 		return err
 	}
-	// Read the level first: the exports from before it rose may lack the rules of writeOutInherited.
-	widen := r.Level() < cluster.Level11
 	old := x.Table()
 	t := old
 	switch version := r.ExportsVersion(); {
@@ -74,10 +70,9 @@ func (x *Exports) Refresh() error {
 	default:
 		t = openExports
 	}
-	if r.JunctionsVersion() > t.Junctions.Version || t.Junctions.Widen && !widen {
+	if r.JunctionsVersion() > t.Junctions.Version {
 		t = new(*t)
 		t.Junctions = loadJunctions(r)
-		t.Junctions.Widen = widen
 	}
 	// A client's rule can move between the two. With the attachments first, the usual move, into
 	// them, leaves no moment without it.
@@ -89,8 +84,6 @@ func (x *Exports) Refresh() error {
 }
 
 func loadExports(r registry.View) (*exports.Table, error) {
-	// A table that is read after the level has risen has the options of Table.WriteOutRDMA.
-	trustsRDMA := r.Level() < cluster.Level11
 	records, version, err := r.Exports()
 	if err != nil {
 		return nil, err
@@ -99,7 +92,7 @@ func loadExports(r registry.View) (*exports.Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &exports.Table{Version: version, TrustsRDMA: trustsRDMA}
+	t := &exports.Table{Version: version}
 	if t.Exports, err = parseExports(records); err != nil {
 		return nil, err
 	}
@@ -131,19 +124,8 @@ func (x *Exports) Latest(ctx context.Context) (*exports.Table, error) {
 	return x.Table(), err
 }
 
-// featureFallback is an option without which the previous release cannot load the table.
-var featureFallback = fsm.Feature{Name: "export rules with the option fallback", Level: cluster.Level11}
-
-func hasFallback(e exports.Export) bool {
-	return slices.ContainsFunc(e.Rules, func(r exports.Rule) bool { return r.Options.Fallback })
-}
-
 // Validate reports whether the cluster can store t.
 func (x *Exports) Validate(t *exports.Table) error {
-	// An upgrade writes such rules once the nodes require the new level, and before it raises the cluster's.
-	if err := featureFallback.Check(max(x.local.Level(), x.local.required())); err != nil && slices.ContainsFunc(t.Exports, hasFallback) {
-		return err
-	}
 	c := x.command(t)
 	if size := len(c.AppendTo(nil)); size > registry.MaxExportBytes {
 		return cluster.EINVAL.Errorf("the exports take %d bytes, and the limit is %d: use networks or netgroups", size, registry.MaxExportBytes)
@@ -181,39 +163,6 @@ func (x *Exports) Commit(ctx context.Context, t *exports.Table) (unconfirmed []c
 		return nil, fmt.Errorf("the change may not have been stored; see `hawser export list`: %w", err)
 	}
 	return x.propagate(ctx, t.Version)
-}
-
-// writeOutInherited gives the volumes that stop inheriting at cluster.Level11 the rules that they
-// inherit, and describes those. It changes no client's rights, and can be repeated.
-func (x *Exports) writeOutInherited(ctx context.Context, r registry.View) ([]string, error) {
-	t, err := x.Latest(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list, notices, err := t.WriteOutInherited(r.VolumePath)
-	if err != nil || len(notices) == 0 {
-		return nil, err
-	}
-	if _, err := x.Commit(ctx, &exports.Table{Version: t.Version + 1, Exports: list}); err != nil {
-		return nil, err
-	}
-	x.log.Warn("wrote out the inherited export rules", event.Admin.Attr(), "changes", notices)
-	return notices, nil
-}
-
-// writeOutRDMA adds the option rdma to the rules that stop admitting RDMA clients at
-// cluster.Level11, and describes those. It can be repeated.
-func (x *Exports) writeOutRDMA(ctx context.Context) ([]string, error) {
-	t, err := x.Latest(ctx)
-	if err != nil {
-		return nil, err
-	}
-	list, notices, err := t.WriteOutRDMA()
-	if err != nil || len(notices) == 0 {
-		return nil, err
-	}
-	_, err = x.Commit(ctx, &exports.Table{Version: t.Version + 1, Exports: list})
-	return notices, err
 }
 
 // propagate returns when no node serves by a table from before the call, or with a lower

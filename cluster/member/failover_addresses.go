@@ -188,11 +188,7 @@ func (fo *failover) RemoveAddress(ctx context.Context, s string) error {
 	if err != nil {
 		return err
 	}
-	r, err := fo.groups.Registry()
-	if err != nil {
-		return err
-	}
-	remove := &registry.RemoveIdentity{ID: i.ID, Remember: registry.FeatureRemovedAddresses.Check(r.Level()) == nil}
+	remove := &registry.RemoveIdentity{ID: i.ID, Remember: true}
 	if _, err := fo.groups.propose0(ctx, remove); err != nil && !errors.Is(err, cluster.ENOENT) {
 		return err
 	}

@@ -26,6 +26,7 @@ type testNode struct {
 	full             atomic.Bool // the store
 	disk             fakeDisk
 	endpoint         *peer.Endpoint
+	rdma             RDMAState // what the node reports while it raises an old level
 }
 
 func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...func(*Config)) *testNode {

@@ -103,7 +103,7 @@ func (hc *health) heartbeat(zero *groupMember, led <-chan struct{}) {
 	}
 	base := hc.view()
 	if base.Digest != 0 {
-		b.View = &viewRequest{Digest: base.Digest, Turn: hc.turn, Changes: true}
+		b.View = &viewRequest{Digest: base.Digest, Turn: hc.turn}
 	}
 	a, err := hc.askUntil(ctx, led, addr, request{Heartbeat: &b})
 	if err != nil {
@@ -170,7 +170,7 @@ func (hc *health) beat() heartbeat {
 	b := heartbeat{
 		Node: hc.cfg.Self, Process: hc.process, Incarnation: incarnation, PeerAddr: hc.cfg.PeerAddr, NFSAddr: hc.cfg.NFSAddr,
 		Roles: hc.cfg.Roles, Rack: hc.cfg.Rack, Pool: hc.cfg.Pool, Stores: hc.storeReports(), Applied: map[cluster.GroupID]uint64{},
-		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy(), Knows: allFeatures, Supported: cluster.NewestLevel,
+		FrontEnd: hc.front.present(), Busy: hc.cfg.Busy(), Supported: cluster.NewestLevel,
 		Findings: hc.findings(), Speed: hc.monitor.speed.report(), Hooks: hc.cfg.HookFaults(), Crashes: hc.cfg.Crashes(), RDMA: hc.cfg.RDMA(),
 	}
 	if hc.clients != nil {

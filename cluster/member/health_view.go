@@ -21,8 +21,6 @@ const viewWindow = 8
 type viewRequest struct {
 	Digest uint64 `json:"digest"` // of the requester's table
 	Turn   uint32 `json:"turn"`   // selects the window
-	// Changes is always set, because a leader of release 0.7 sends no table.ChangedStores without it.
-	Changes bool `json:"changes,omitempty"`
 }
 
 var processSeed = maphash.MakeSeed()

@@ -95,8 +95,8 @@ func TestReplyHasOnlyChangedStores(t *testing.T) {
 		q      viewRequest
 		stores int
 	}{
-		{viewRequest{Digest: before.Digest, Changes: true}, 4*viewWindow + 2},
-		{viewRequest{Digest: 1, Changes: true}, 401},
+		{viewRequest{Digest: before.Digest}, 4*viewWindow + 2},
+		{viewRequest{Digest: 1}, 401},
 	} {
 		wire, err := json.Marshal(after.partial(&c.q))
 		succeed(t, err)
@@ -121,7 +121,7 @@ func TestGroupsOfNodesArriveAtOnce(t *testing.T) {
 	} {
 		after := leaderTable(100, 1, 1000, change)
 		after.follow(before)
-		for _, q := range []viewRequest{{Digest: before.Digest, Changes: true}, {Digest: before.Digest}, {Digest: 1, Changes: true}} {
+		for _, q := range []viewRequest{{Digest: before.Digest}, {Digest: 1}} {
 			wire, err := json.Marshal(after.partial(&q))
 			succeed(t, err)
 			var p table
@@ -140,7 +140,8 @@ func TestGoldenChangedStores(t *testing.T) {
 	golden, err := os.ReadFile("../../testdata/golden/v7/changed-stores.jsonl")
 	succeed(t, err)
 	lines := bytes.Split(golden, []byte("\n"))
-	checkGoldenCall(t, lines[0], request{Heartbeat: &heartbeat{Node: "n1", View: &viewRequest{Digest: 5, Turn: 2, Changes: true}}})
+	asked := bytes.Replace(lines[0], []byte(`,"changes":true`), nil, 1) // no leader reads that field any more
+	checkGoldenCall(t, asked, request{Heartbeat: &heartbeat{Node: "n1", View: &viewRequest{Digest: 5, Turn: 2}}})
 	checkGoldenCall(t, lines[1], reply{Table: &table{
 		Up: map[cluster.NodeID]bool{"n2": false}, Stores: map[cluster.StoreID]storeUp{3: {}}, Digest: 6, ChangedStores: true,
 	}})

@@ -135,8 +135,8 @@ func (ld *leadership) buildTable(now time.Time, r registry.View) *table {
 		Behind:     map[cluster.NodeID]bool{},
 		CatchingUp: map[cluster.NodeID]map[cluster.GroupID]string{},
 		Up:         map[cluster.NodeID]bool{}, FrontEnds: map[cluster.NodeID]bool{}, Stores: map[cluster.StoreID]storeUp{},
-		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{}, Know: allFeatures,
-		RDMA: ld.rdmaStates(nodes),
+		Applied: map[cluster.NodeID]map[cluster.GroupID]uint64{},
+		RDMA:    ld.rdmaStates(nodes),
 	}
 	if cause := ld.proof.Failure(now); cause != "" {
 		t.Disarmed = &disarmed{Leader: ld.cfg.Self, Cause: cause}

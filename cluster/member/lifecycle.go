@@ -43,7 +43,7 @@ type volumeLifecycle struct {
 func (vl *volumeLifecycle) format(v *Volume) error {
 	return vl.step("formatting a volume", func(ctx context.Context) error {
 		c := formatCommand(v.Info)
-		c.OneOrder, c.Traces = true, vl.local.Level() >= volume.FeatureTraces.Level
+		c.OneOrder, c.Traces = true, true
 		_, err := propose(ctx, v.Group, c)
 		return err
 	})

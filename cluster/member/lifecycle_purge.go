@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
@@ -35,18 +34,11 @@ func (vl *volumeLifecycle) purgeDue(r registry.View) (failures error) {
 	return failures
 }
 
-// featureKeptLocks needs front-ends that let a host unlock in a deleted volume.
-var featureKeptLocks = fsm.Feature{Name: "NFSv3 locks in deleted volumes", Level: cluster.Level11}
-
-func (v *Volume) keepsHostLocks() bool {
-	return featureKeptLocks.Check(v.cluster.Level()) == nil && mutation.DeletionKeepsLocks.Holds()
-}
-
 // clientToRelease returns a client whose state a deleted volume must drop. NFSv4 clients cannot release
 // their state there, and learn of its loss. An NFSv3 host would not, so it keeps its locks; see vfs.Deleted.
 func (v *Volume) clientToRelease() (client uint64, ok bool) {
 	client, ok = v.View().AnyClient()
-	if ok && v.keepsHostLocks() && cluster.IsNLMClient(client) {
+	if ok && mutation.DeletionKeepsLocks.Holds() && cluster.IsNLMClient(client) {
 		return v.View().NextClient(cluster.LastNLMClient + 1)
 	}
 	return client, ok
@@ -78,7 +70,7 @@ func (vl *volumeLifecycle) releaseDeleted(v *Volume) error {
 // restoreHostLocks gives NFSv3 hosts the locks back that a recovery has dropped, because nobody can reclaim a lock in
 // a deleted volume. A lock that its host has released since the recovered state then stays until an administrator breaks it.
 func (v *Volume) restoreHostLocks(ctx context.Context) error {
-	if !v.keepsHostLocks() {
+	if !mutation.DeletionKeepsLocks.Holds() {
 		return nil
 	}
 	for _, lock := range v.View().HostLocksToRestore() {

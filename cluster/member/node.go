@@ -322,7 +322,7 @@ func newNode(cfg Config, id identity, ledger *replica.Ledger) *Node {
 		env: e, groups: n.groups, locator: n.locator, front: n.front, health: n.health, metadata: n.metadata, failover: n.failover,
 		peers: &n.monitor.peers,
 	}
-	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator, exports: n.exports}
+	n.upgrade = Upgrade{env: e, local: n.local, groups: n.groups, locator: n.locator}
 	n.rotation = &rotation{env: e, groups: n.groups, keys: n.keys, trust: n.trust, membership: n.membership, secrets: n.secrets, idle: started}
 	return n
 }

@@ -34,7 +34,10 @@ import (
 
 // oldLevelAdvice tells an administrator how to upgrade a cluster that is below cluster.OldestLevel.
 const oldLevelAdvice = "either stop all nodes and start them all with this program, " +
-	"or put the previous program back and upgrade through each release up to 0.7, each time with `hawser upgrade finish`"
+	"or put the previous program back and upgrade through each release up to 0.8, each time with `hawser upgrade finish`"
+
+// explainAfter is how long a follower waits for the raise before it reports a reason.
+const explainAfter = 5 * time.Second
 
 // oldestLevel returns the lowest level at which the node serves.
 func (c *Config) oldestLevel() cluster.Level {
@@ -162,6 +165,8 @@ func (n *Node) reachOldestLevel(ctx context.Context) error {
 		return err
 	}
 	r := registry.View{Reader: zero.machine.Reader()}
+	patience, cancel := context.WithTimeout(ctx, explainAfter)
+	defer cancel()
 	for r.Level() < cluster.OldestLevel {
 		if zero.group.IsLeader() {
 			if _, err := n.groups.RegistryAt(ctx); err != nil {
@@ -173,7 +178,7 @@ func (n *Node) reachOldestLevel(ctx context.Context) error {
 			if err := n.commitOldestLevel(ctx, r); err != nil {
 				return err
 			}
-		} else if !wait.Sleep(ctx, 50*time.Millisecond) {
+		} else if !wait.Sleep(patience, 50*time.Millisecond) {
 			return n.explainNoRaise(zero)
 		}
 	}
@@ -200,6 +205,9 @@ func (n *Node) commitOldestLevel(ctx context.Context, r registry.View) error {
 	if err := n.checkOldPeers(); err != nil {
 		return err
 	}
+	if err := n.keepExportRights(ctx, r); err != nil {
+		return fmt.Errorf("failed to convert the export rules: %w", err)
+	}
 	// Lifecycle and purge rules exist from level 5 on, and delete more from level 9 on.
 	if level := r.Level(); level >= cluster.Level5 && level < cluster.Level9 {
 		if _, err := n.groups.propose0AsLeader(ctx, &registry.PauseDeletions{Paused: true}); err != nil {
@@ -212,10 +220,50 @@ func (n *Node) commitOldestLevel(ctx context.Context, r registry.View) error {
 	return err
 }
 
-// admitBelowLevel refuses every command but those of commitOldestLevel.
+// keepExportRights rewrites the export rules of a cluster below cluster.Level11, so that every client keeps
+// its rights at that level. A repetition changes nothing.
+func (n *Node) keepExportRights(ctx context.Context, r registry.View) error {
+	if err := n.exports.Refresh(); err != nil {
+		return err
+	}
+	t := *n.exports.Table()
+	var inherited, admitted []string
+	var err error
+	if t.Exports, inherited, err = t.WriteOutInherited(r.VolumePath); err != nil {
+		return err
+	}
+	// A member that does not answer may serve RDMA. The option grants only what its rule has granted so far.
+	mayServeRDMA := func(l NodeLevel) bool { return l.RDMA || l.Error != "" }
+	asking, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	if slices.ContainsFunc(n.upgrade.survey(asking, r, levelRequest{}).Nodes, mayServeRDMA) {
+		if t.Exports, admitted, err = t.WriteOutRDMA(); err != nil {
+			return err
+		}
+	}
+	changes := slices.Concat(inherited, admitted)
+	if len(changes) == 0 {
+		return nil
+	}
+	t.Version++
+	if err := n.exports.Validate(&t); err != nil {
+		return err
+	}
+	if _, err := n.groups.propose0AsLeader(ctx, n.exports.command(&t)); err != nil {
+		return err
+	}
+	n.log.Warn("changed the export rules so that every client keeps its access: copy the output of `hawser export list` "+
+		"into your cluster file or inventory, if you use one", "changes", changes)
+	return nil
+}
+
+// raiseKinds are the commands of commitOldestLevel.
+var raiseKinds = []fsm.Kind{registry.KindSetExports, registry.KindPauseDeletions, registry.KindRaiseLevel}
+
+// admitBelowLevel refuses every command but those of raiseKinds.
 func admitBelowLevel(cmd []byte) error {
 	env, _, err := fsm.ParseCommand(cmd)
-	if err == nil && env.Kind != registry.KindPauseDeletions && env.Kind != registry.KindRaiseLevel {
+	if err == nil && !slices.Contains(raiseKinds, env.Kind) {
 		return cluster.EAGAIN.Errorf("this node is waiting for feature level %d", cluster.OldestLevel)
 	}
 	return err

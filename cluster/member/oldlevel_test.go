@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/peer"
+	"github.com/hawserfs/hawser/internal/exports"
 	"github.com/hawserfs/hawser/tools/loopback"
 )
 
@@ -89,7 +91,12 @@ func oldCluster(t *testing.T, size int, supported, level cluster.Level) (nodes [
 		nodes = append(nodes, startOld(t, nameOf(i), t.TempDir(), loopback.Any(), supported, level))
 	}
 	form(t, oneCopy, nodes...)
-	time.Sleep(time.Minute) // the nodes get their votes, and save each other's addresses
+	if size >= 3 { // of two nodes, only the founder votes
+		awaitVoters(t, nodes...)
+	}
+	eventually(t, "the nodes save each other's addresses", func() bool {
+		return !slices.ContainsFunc(nodes, func(n *testNode) bool { return len(n.locator.saved()) < size-1 })
+	})
 	return nodes
 }
 
@@ -116,6 +123,7 @@ func startRaising(t *testing.T, nodes []*testNode, index int) *raising {
 	r := &raising{cancel: cancel, done: make(chan struct{})}
 	r.reason.Store("")
 	cfg := Config{Self: name, Dir: n.dir, Peer: ep, PeerAddr: n.addr, HeartbeatTimeout: time.Second, CacheBytes: 8 << 20}
+	cfg.RDMA = func() RDMAState { return n.rdma }
 	go func() {
 		defer close(r.done)
 		r.err = errors.Join(RaiseOldLevel(ctx, cfg, func(why error) { r.reason.Store(why.Error()) }), ep.Close())
@@ -129,13 +137,16 @@ func (r *raising) stop() {
 	<-r.done
 }
 
+// refusalTime lets a node ask its peers, and hold several elections.
+const refusalTime = 2 * explainAfter
+
 // wantWaiting checks that the call still waits after a while, and why.
 func (r *raising) wantWaiting(t *testing.T, reason string) {
 	t.Helper()
 	select {
 	case <-r.done:
 		t.Fatalf("the wait has ended with error %v", r.err)
-	case <-time.After(time.Minute):
+	case <-time.After(refusalTime):
 	}
 	for _, want := range []string{reason, oldLevelAdvice} {
 		if got := r.reason.Load().(string); !strings.Contains(got, want) {
@@ -196,7 +207,7 @@ func contentsOf(t *testing.T, dir string) map[string]string {
 
 // TestOldLevelRisesWithoutDeadNode also lets that node return, after the deletions were resumed.
 func TestOldLevelRisesWithoutDeadNode(t *testing.T) {
-	for level, paused := range map[cluster.Level]bool{1: false, 4: false, 5: true, 8: true, 9: false} {
+	for level, paused := range map[cluster.Level]bool{1: false, 4: false, 5: true, 8: true, 9: false, 10: false} {
 		t.Run(fmt.Sprint(level), simulated(func(t *testing.T) {
 			nodes := oldCluster(t, 3, level, level)
 			stopAll(t, nodes)
@@ -221,7 +232,8 @@ func TestOldLevelStaysBesideOlderPrograms(t *testing.T) {
 		"one of three":           {3, 1, cluster.Level9},
 		"a quorum":               {3, 2, cluster.Level9},
 		"one of two":             {2, 1, cluster.Level9},
-		"unfinished release 0.7": {3, 2, cluster.Level10},
+		"release 0.7":            {3, 2, cluster.Level10},
+		"unfinished release 0.8": {3, 2, cluster.Level11},
 	} {
 		t.Run(name, simulated(func(t *testing.T) {
 			nodes := oldCluster(t, c.size, c.supported, cluster.Level9)
@@ -275,10 +287,10 @@ func TestOldLevelAfterCrash(t *testing.T) {
 		"paused":             {committed: []fsm.Body{pause}},
 		"raised":             {committed: []fsm.Body{pause, raise}},
 		"finishing level 9":  {required: cluster.Level9},
-		"finishing level 10": {required: cluster.Level10},
+		"finishing level 11": {required: cluster.Level11},
 	} {
 		t.Run(name, simulated(func(t *testing.T) {
-			nodes := oldCluster(t, 3, cluster.Level10, cluster.Level8)
+			nodes := oldCluster(t, 3, cluster.Level11, cluster.Level8)
 			for _, command := range c.committed {
 				_, err := nodes[0].groups.propose0(within(t, time.Minute), command)
 				succeed(t, err)
@@ -295,6 +307,63 @@ func TestOldLevelAfterCrash(t *testing.T) {
 			startRaised(t, nodes, calls, true)
 		}))
 	}
+}
+
+// TestOldLevelKeepsExportRights stops a whole cluster of release 0.7, in which a volume with an export of its
+// own also inherits one, and every rule admits RDMA clients.
+func TestOldLevelKeepsExportRights(t *testing.T) {
+	const plain = "192.0.2.0/25(ro) admin(rw,fallback) 192.0.2.0/24(rw,fallback)"
+	const withRDMA = "192.0.2.0/25(ro,rdma) admin(rw,fallback,rdma) 192.0.2.0/24(rw,fallback,rdma)"
+	for name, c := range map[string]struct {
+		rdma    RDMAState // of n3
+		started int
+		want    string
+	}{
+		"no node serves RDMA":    {"", 3, plain},
+		"a node serves RDMA":     {RDMAServing, 3, withRDMA},
+		"a node does not answer": {"", 2, withRDMA},
+	} {
+		t.Run(name, simulated(func(t *testing.T) {
+			nodes := oldCluster(t, 3, cluster.Level10, cluster.Level10)
+			inner := placeExportedVolume(t, nodes[0])
+			stopAll(t, nodes)
+			nodes[2].rdma = c.rdma
+			calls := map[int]*raising{}
+			for i := range c.started {
+				calls[i] = startRaising(t, nodes, i)
+			}
+			startRaised(t, nodes, calls, false)
+			table, err := nodes[0].Exports().Latest(within(t, time.Minute))
+			succeed(t, err)
+			e, _ := table.Find("/inner")
+			if got := strings.Join(exports.Texts(e.Rules), " "); got != c.want {
+				t.Errorf("got the rules %s, want %s", got, c.want)
+			}
+			if !table.Restricted()[inner] {
+				t.Error("the volume still inherits")
+			}
+		}))
+	}
+}
+
+// placeExportedVolume puts a new volume into a junction of the first one, and exports both to different clients.
+func placeExportedVolume(t *testing.T, n *testNode) cluster.VolumeID {
+	t.Helper()
+	ctx := within(t, time.Minute)
+	inner, err := n.CreateVolume(ctx, "inner", oneCopy)
+	succeed(t, err)
+	body, err := n.groups.propose0(ctx, &registry.AddJunction{Parent: 1, Target: inner.ID, Path: "/j", Dirs: []registry.JunctionDir{{Ino: 5}}})
+	succeed(t, err)
+	j, _ := registry.DecodeJunction(body)
+	succeed(t, n.Junctions().advance(ctx, &j, registry.JunctionActive))
+	list, err := parseExports([]registry.Export{
+		{Path: "/inner", Volume: inner.ID, Ino: cluster.RootIno, Gen: 1, Rules: []string{"192.0.2.0/25(ro)"}},
+		{Path: "/main", Volume: 1, Ino: cluster.RootIno, Gen: 1, Rules: []string{"192.0.2.1(rw)", "192.0.2.0/24(rw)", "admin(rw)"}},
+	})
+	succeed(t, err)
+	_, err = n.Exports().Commit(ctx, &exports.Table{Version: 1, Exports: list})
+	succeed(t, err)
+	return inner.ID
 }
 
 func TestOldLevelWithInterruptedInit(t *testing.T) {
@@ -329,17 +398,17 @@ func TestOldLevelRisesInAllPools(t *testing.T) {
 	})
 }
 
-// TestOldLevelIgnoresVotesOfPreviousRelease starts an unfinished node of release 0.7 beside one that already
+// TestOldLevelIgnoresVotesOfPreviousRelease starts an unfinished node of release 0.8 beside one that already
 // runs group 0. Together they would have a quorum.
 func TestOldLevelIgnoresVotesOfPreviousRelease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		nodes := oldCluster(t, 3, cluster.Level10, cluster.Level9)
+		nodes := oldCluster(t, 3, cluster.Level11, cluster.Level10)
 		stopAll(t, nodes)
 		first := startRaising(t, nodes, 0)
 		first.wantWaiting(t, "a quorum of its nodes")
-		old := startOld(t, "n2", nodes[1].dir, nodes[1].addr, cluster.Level10, cluster.Level9)
+		old := startOld(t, "n2", nodes[1].dir, nodes[1].addr, cluster.Level11, cluster.Level10)
 		first.wantWaiting(t, "node n2 still runs an older release")
-		if _, err := old.RegistryAt(within(t, time.Minute)); err == nil {
+		if _, err := old.RegistryAt(within(t, refusalTime)); err == nil {
 			t.Error("the two nodes form a quorum")
 		}
 	})
@@ -368,9 +437,9 @@ func TestOldLevelRisesInSecureCluster(t *testing.T) {
 }
 
 func TestJoinRefusesOldLevel(t *testing.T) {
-	for _, supported := range []cluster.Level{cluster.Level9, cluster.Level10} {
+	for _, supported := range []cluster.Level{cluster.Level10, cluster.Level11} {
 		simulate(t, func(t *testing.T) {
-			old := oldCluster(t, 1, supported, cluster.Level9)[0]
+			old := oldCluster(t, 1, supported, cluster.Level10)[0]
 			n := startNode(t, "n2", t.TempDir(), loopback.Any())
 			if err := n.Join(within(t, time.Minute), old.addr); !errors.Is(err, cluster.EVERSION) {
 				t.Errorf("got %v, want EVERSION", err)

@@ -149,7 +149,6 @@ func (n *Node) answer(ctx context.Context, q request) (a reply, _ error) {
 		a.Expired, err = n.front.serveExpire(ctx, *q.Expire)
 	case q.Levels != nil:
 		a.Levels, err = n.upgrade.serve(ctx, *q.Levels)
-		a.Levels.RDMA = n.cfg.RDMA() != ""
 	case q.Locate != nil:
 		a, err = n.locator.serve(ctx, *q.Locate)
 	case q.Exports != nil:

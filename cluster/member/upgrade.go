@@ -22,7 +22,6 @@ type Upgrade struct {
 	local   *nodeFile
 	groups  *groupSet
 	locator *locator
-	exports *Exports
 }
 
 // Upgrade returns the controls of the cluster's feature level.
@@ -103,24 +102,10 @@ func (u Upgrade) raise(ctx context.Context, level cluster.Level) (s UpgradeStatu
 			members = append(members, node.Incarnation)
 		}
 		if slices.Equal(members, prepared) {
-			// This cannot come earlier, because the previous release may not understand the new rules.
-			notices, err := u.exports.writeOutInherited(ctx, r)
-			if err != nil {
-				return s, fmt.Errorf("failed to write out the inherited export rules: %w", err)
-			}
-			if slices.ContainsFunc(s.Nodes, func(n NodeLevel) bool { return n.RDMA }) {
-				admitted, err := u.exports.writeOutRDMA(ctx)
-				if err != nil {
-					return s, fmt.Errorf("failed to add the option rdma to the export rules: %w", err)
-				}
-				notices = append(notices, admitted...)
-			}
 			if _, err := u.groups.propose0(ctx, &registry.RaiseLevel{Level: level}); err != nil {
 				return s, err
 			}
-			s = u.survey(ctx, r, levelRequest{Sync: true})
-			s.Notices = notices
-			return s, nil
+			return u.survey(ctx, r, levelRequest{Sync: true}), nil
 		}
 		if s = u.survey(ctx, r, levelRequest{Require: level}); len(s.Blockers) > 0 {
 			return s, errors.New(strings.Join(s.Blockers, "; "))
@@ -189,7 +174,7 @@ func (u Upgrade) serve(ctx context.Context, q levelRequest) (NodeLevel, error) {
 			return NodeLevel{}, err
 		}
 	}
-	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required()}, nil
+	return NodeLevel{Node: q.Node, Level: u.local.Level(), Supported: cluster.NewestLevel, Required: u.local.required(), RDMA: u.cfg.RDMA() != ""}, nil
 }
 
 // adopt records group 0's level on disk and starts using it.

@@ -55,7 +55,7 @@ func TestUpgradeFinish(t *testing.T) {
 		eventually(t, "n3 answers", func() bool { s, _ := u.Status(ctx); return len(s.Blockers) == 0 })
 		interceptLevels(nodes[2], func(levelRequest) (bool, error) { return true, nil })
 		_, err = u.Finish(ctx)
-		fails(t, "a node is old", err, "node n3 supports only feature level 10")
+		fails(t, "a node is old", err, "node n3 supports only feature level 11")
 		wantLevel(t, cluster.OldestLevel, true, nodes...)
 
 		interceptLevels(nodes[2], func(q levelRequest) (bool, error) { return q.Require != 0, cluster.ENOSPC })
@@ -63,7 +63,7 @@ func TestUpgradeFinish(t *testing.T) {
 		fails(t, "a node cannot write", err, "upgrade interrupted")
 		wantLevel(t, cluster.OldestLevel, false, nodes[:2]...)
 		if s, err := u.Status(ctx); err != nil || !s.Finishing || s.Level != cluster.OldestLevel {
-			t.Fatalf("got %+v, %v; want finishing at level 10", s, err)
+			t.Fatalf("got %+v, %v; want finishing at level 11", s, err)
 		}
 		late := startNode(t, "n4", t.TempDir(), loopback.Any())
 		if err := late.Join(ctx, nodes[0].addr); err != nil {

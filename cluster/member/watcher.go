@@ -41,10 +41,6 @@ type StoreDevice struct {
 	Serial string `json:"serial,omitempty"` // of each disk under the device, separated by commas
 }
 
-// allFeatures has the bits for disk classes, stripe units and the deletion of volumes. A node of
-// release 0.7 refuses or ignores these unless the heartbeats and the leader's table have the bits.
-const allFeatures = 0b111
-
 // A heartbeat is the report that a node sends to the leader of group 0 several times a second.
 type heartbeat struct {
 	Node        cluster.NodeID             `json:"node"`
@@ -67,8 +63,6 @@ type heartbeat struct {
 	Aside bool `json:"aside,omitempty"`
 	// Busy says that clients are using files on the node.
 	Busy bool `json:"busy,omitempty"`
-	// Knows is always allFeatures.
-	Knows uint64 `json:"knows,omitempty"`
 	// Supported is the highest feature level of its program.
 	Supported cluster.Level `json:"supported_level,omitempty"`
 	// View asks for a partial table; nil asks for all of it.
@@ -99,8 +93,6 @@ type table struct {
 	Busy bool `json:"busy,omitempty"`
 	// CatchingUp is each node's nodeHealth.CatchingUp, unless that is empty.
 	CatchingUp map[cluster.NodeID]map[cluster.GroupID]string `json:"catching_up,omitempty"`
-	// Know is always allFeatures.
-	Know uint64 `json:"know,omitempty"`
 	// Hooks has the nodes with a failing takeover hook, all of them even in a partial table.
 	Hooks map[cluster.NodeID]HookFaults `json:"hooks,omitempty"`
 

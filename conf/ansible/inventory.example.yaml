@@ -1,7 +1,7 @@
 # An inventory for hawser.yaml; see docs/automation.md#installing-with-ansible. A host's name becomes its node's name.
 hawser:
   vars:
-    hawser_package: "{{ inventory_dir }}/hawser_0.8.0_amd64.deb"
+    hawser_package: "{{ inventory_dir }}/hawser_0.9.0_amd64.deb"
     # The settings of /etc/hawser/hawser.yaml. Each node finds its own disks and its address in the subnet.
     hawser_config:
       node:

@@ -1,7 +1,7 @@
 # An inventory for hawser.yaml with the twelve nodes of docs/hardware.md#twelve-nodes-in-three-racks.
 hawser:
   vars:
-    hawser_package: "{{ inventory_dir }}/hawser_0.8.0_amd64.deb"
+    hawser_package: "{{ inventory_dir }}/hawser_0.9.0_amd64.deb"
     hawser_config:
       node:
         disks: [/disks/*/hawser]

@@ -15,7 +15,7 @@ import (
 func (t *Table) Restricted() map[cluster.VolumeID]bool {
 	restricted := map[cluster.VolumeID]bool{}
 	for i := range t.Exports {
-		if id := t.Exports[i].Dir.Volume; !t.Junctions.Widen && t.Junctions.Of(id) != nil {
+		if id := t.Exports[i].Dir.Volume; t.Junctions.Of(id) != nil {
 			restricted[id] = true
 		}
 	}
@@ -42,8 +42,8 @@ func (t *Table) reaches(e *Export, volume cluster.VolumeID) bool {
 }
 
 // rootRules returns a function that lists the rules for a volume's root, in the order in which they apply.
-func (t *Table) rootRules() func(cluster.VolumeID) []Rule {
-	restricted, byDir := t.Restricted(), map[Dir][]Rule{}
+func (t *Table) rootRules(restricted map[cluster.VolumeID]bool) func(cluster.VolumeID) []Rule {
+	byDir := map[Dir][]Rule{}
 	for _, e := range t.Exports {
 		byDir[e.Dir] = slices.SortedStableFunc(slices.Values(e.Rules), func(a, b Rule) int { return cmp.Compare(a.rank(), b.rank()) })
 	}
@@ -63,7 +63,7 @@ func AccessNotices(before, after *Table, pathOf func(cluster.VolumeID) string) [
 	maps.Copy(placed, before.Junctions.of)
 	maps.Copy(placed, after.Junctions.of)
 	var losses, gains []string
-	old, next := before.rootRules(), after.rootRules()
+	old, next := before.rootRules(before.Restricted()), after.rootRules(after.Restricted())
 	for _, id := range slices.Sorted(maps.Keys(placed)) {
 		if lost := clientsOnlyIn(old(id), next(id)); lost != "" {
 			losses = append(losses, fmt.Sprintf("these clients lose access to %s, unless another rule admits them: %s", pathOf(id), lost))
@@ -79,40 +79,4 @@ func AccessNotices(before, after *Table, pathOf func(cluster.VolumeID) string) [
 func clientsOnlyIn(rules, others []Rule) string {
 	rules = slices.DeleteFunc(rules, func(r Rule) bool { return slices.ContainsFunc(others, r.coveredBy) })
 	return strings.Join(Texts(rules), " ")
-}
-
-// WriteOutInherited returns exports that give every client the same rights without Junctions.Widen
-// as t gives with it. It also describes the rules that it has added.
-func (t *Table) WriteOutInherited(pathOf func(cluster.VolumeID) string) (_ []Export, notices []string, err error) {
-	next := *t
-	next.Junctions.Widen = false
-	rulesOf := t.rootRules()
-	for _, id := range slices.Sorted(maps.Keys(next.Restricted())) {
-		own := cmp.Or(exportOf(t.Exports, rootDir(id)), &Export{Path: pathOf(id), Dir: rootDir(id)})
-		rules := slices.Clone(own.Rules)
-		for _, r := range rulesOf(id) {
-			rules = appendLast(rules, r)
-		}
-		added := rules[len(own.Rules):]
-		if len(added) == 0 {
-			continue
-		}
-		if next.Exports, err = next.Add(Export{Path: own.Path, Dir: own.Dir, Rules: added}); err != nil {
-			return nil, nil, err
-		}
-		notices = append(notices, fmt.Sprintf("%s no longer inherits exports, so these rules were added to its own: %s",
-			QuotePath(own.Path), strings.Join(Texts(added), " ")))
-	}
-	return next.Exports, notices, nil
-}
-
-// appendLast adds r to an export's rules so that it applies only to the clients that match no other.
-func appendLast(rules []Rule, r Rule) []Rule {
-	if slices.ContainsFunc(rules, r.coveredBy) {
-		return rules
-	}
-	if slices.ContainsFunc(rules, func(other Rule) bool { return r.Precedes(&other) && r.mayShareClients(&other) }) {
-		r.Options.Fallback, r.written = true, strings.TrimPrefix(r.written+",fallback", ",")
-	}
-	return append(rules, r)
 }

@@ -41,9 +41,9 @@ func placedTable(t *testing.T, text string) *Table {
 func TestWriteOutKeepsEveryRight(t *testing.T) {
 	f, random := newFixture(t, "*"), rand.New(rand.NewPCG(1, 2))
 	clients := []string{"*", "192.0.2.0/24", "192.0.2.0/31", "192.0.2.1", "192.0.2.9", "gpu1.lab.example", "*.other.example", "@short"}
-	ruleOf := func(table *Table, addr, name string) uint32 {
+	ruleOf := func(table *Table, restricted map[cluster.VolumeID]bool, addr, name string) uint32 {
 		dir := placedDirs[name]
-		dirs := append([]Dir{dir, rootDir(dir.Volume)}, table.Outer(dir.Volume)...)
+		dirs := append([]Dir{dir, rootDir(dir.Volume)}, table.outer(dir.Volume, restricted)...)
 		if x := f.Explain(t.Context(), table, netip.MustParseAddr(addr), dirs); x.Rule != nil {
 			return x.Rule.Options.AnonUID
 		}
@@ -58,7 +58,6 @@ func TestWriteOutKeepsEveryRight(t *testing.T) {
 			}
 		}
 		before, after := placedTable(t, text), placedTable(t, "/ *")
-		before.Junctions.Widen = true
 		list, _, err := before.WriteOutInherited(numberedPath)
 		if err != nil {
 			t.Fatal(err)
@@ -70,12 +69,11 @@ func TestWriteOutKeepsEveryRight(t *testing.T) {
 		after.Exports = placedTable(t, stored).Exports
 		for _, addr := range []string{"192.0.2.1", "192.0.2.3", "192.0.2.9", "198.51.100.1"} {
 			for _, name := range []string{"/v1", "/v2", "/v2/d", "/v3", "/v3/d"} {
-				if got, want := ruleOf(after, addr, name), ruleOf(before, addr, name); got != want {
+				if got, want := ruleOf(after, after.Restricted(), addr, name), ruleOf(before, nil, addr, name); got != want {
 					t.Fatalf("%s gets rule %d in %s, and had rule %d. Before:\n%sAfter:\n%s", addr, got, name, want, text, stored)
 				}
 			}
 		}
-		after.Junctions.Widen = true
 		if _, notices, err := after.WriteOutInherited(numberedPath); err != nil || len(notices) > 0 {
 			t.Fatalf("a repetition gives %q, %v for:\n%s", notices, err, stored)
 		}

@@ -22,8 +22,6 @@ type Junction struct {
 // Junctions is one version of a cluster's junctions. It is immutable, and the zero value is empty.
 type Junctions struct {
 	Version uint64
-	// Widen lets a volume inherit although it has exports of its own, as it does below feature level 11.
-	Widen bool
 
 	at map[Dir]*Junction
 	of map[cluster.VolumeID]*Junction

@@ -1,10 +1,6 @@
 package exports
 
-import (
-	"fmt"
-	"slices"
-	"strings"
-)
+import ()
 
 // RDMAAccess says whether a rule admits clients over RDMA.
 //
@@ -25,30 +21,4 @@ func (o *Options) AdmitsRDMA(f Flavor) bool {
 		return !o.Secure || f != Sys && f != None
 	}
 	return o.RDMA == RDMAAdmitted
-}
-
-// needsRDMAOption reports whether the options admit more RDMA clients under Table.TrustsRDMA than without it.
-func (o *Options) needsRDMAOption() bool {
-	_, sys := o.For(Sys)
-	_, none := o.For(None)
-	return o.RDMA == RDMAUnstated && o.Secure && (o.InsecureLocks || o.Transports.Allows(Plain) && (sys || none))
-}
-
-// WriteOutRDMA returns t's exports with the option rdma in each rule that relies on TrustsRDMA, and describes the changes.
-func (t *Table) WriteOutRDMA() (list []Export, notices []string, err error) {
-	for _, e := range t.Exports {
-		e.Rules = slices.Clone(e.Rules)
-		for i, r := range e.Rules {
-			if !r.Options.needsRDMAOption() {
-				continue
-			}
-			r.written = strings.TrimPrefix(r.written+",rdma", ",")
-			if e.Rules[i], err = ParseRule(r.String()); err != nil {
-				return nil, nil, fmt.Errorf("%s: %w", QuotePath(e.Path), err)
-			}
-			notices = append(notices, fmt.Sprintf("%s %s has gained the option rdma, which keeps its RDMA clients admitted", QuotePath(e.Path), r))
-		}
-		list = append(list, e)
-	}
-	return list, notices, nil
 }

@@ -43,8 +43,6 @@ type Table struct {
 	Scoped []Export
 	// Junctions change independently of Version.
 	Junctions Junctions
-	// TrustsRDMA admits RDMA clients unless a rule has no_rdma, as below feature level 11.
-	TrustsRDMA bool
 }
 
 // Open returns the table of a cluster whose exports were never changed.

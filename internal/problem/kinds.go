@@ -640,7 +640,7 @@ var kinds = map[Kind]definition{
 		remedy:  "Start the nodes that keep the metadata of those volumes, or fix their network.",
 	},
 	Other: {
-		meaning: "The problem comes from a node of an older release, which reports only its text.",
+		meaning: "The cause of the problems is unknown.",
 		remedy:  "If this persists, compare `hawser status` on two nodes and read `hawser events`. Run `hawser safe-to-stop` before stopping a node.",
 	},
 }

@@ -203,5 +203,5 @@ const (
 	Security       Kind = "security"
 	Exports        Kind = "exports"
 	VolumesUnknown Kind = "volumes-unknown"
-	Other          Kind = "other" // reported as a sentence by a node of an older release
+	Other          Kind = "other" // has the remedy for problems that name none
 )

@@ -27,7 +27,7 @@ type Problem struct {
 	Text string `json:"text"`
 	// Outage is a short description of what cannot be served. Only critical problems have one.
 	Outage string `json:"outage,omitempty"`
-	// Remedy says what to do, with commands in backquotes. A node of release 0.7 omits it for some kinds.
+	// Remedy says what to do, with commands in backquotes.
 	Remedy string `json:"remedy,omitempty"`
 	// Runbook is the section of the manual that says what to do.
 	Runbook string `json:"runbook,omitempty"`

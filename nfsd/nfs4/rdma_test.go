@@ -47,12 +47,6 @@ func TestExportsOverRDMA(t *testing.T) {
 		// The cached reply of the last READ is not replayed over RDMA either.
 		c.conn = rdma
 		c.raw(c.s.sequence(0, c.s.seq[0]), file, read).is(proto.ErrSeqFalseRetry)
-
-		// Until an upgrade is finished, the rules keep their old meaning.
-		old := *x.table.Load()
-		old.TrustsRDMA = true
-		x.table.Store(&old)
-		c.want(proto.OK, file, read)
 	})
 }
 

@@ -99,9 +99,6 @@ func install(t *testing.T, name string) *site {
 		m.copyPackage(name)
 		m.run(strings.Replace(steps.eachNode, "IP=10.0.0.11", "IP="+m.ip, 1))
 	}
-	if name == "released" { // release 0.7 creates an open cluster by default
-		steps.firstNode = strings.Replace(steps.firstNode, "cluster init", "cluster init --secure", 1)
-	}
 	printed := s.nodes[0].run("{\n" + steps.firstNode + "} 2>/dev/null")
 	token := printed[strings.LastIndex(printed, "\n")+1:]
 	for _, m := range s.nodes[1:] {

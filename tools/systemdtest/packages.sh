@@ -3,7 +3,7 @@
 # and that of the last release into OUT/released.
 set -euo pipefail
 
-release=a3df716f2224ebdb3f4072751fbdd0c42bab4889 # 0.7
+release=037e7c4a9f7c4d0c26558311f08699f785dfbb0c # 0.8
 out=$1 arch=$("$GO" env GOHOSTARCH)
 PACKAGE_VERSION=1.1.0 tools/dist/build.sh "$out/current" "$arch"
 PACKAGE_VERSION=1.1.1 tools/dist/build.sh "$out/next" "$arch"

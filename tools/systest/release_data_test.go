@@ -86,7 +86,7 @@ func TestDataOfReleases(t *testing.T) {
 func TestLoneRestartInOldCluster(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	c := startStoredCluster(t, release06)
+	c := startStoredCluster(t, release07)
 	c.store()
 	c.install(3, hawser)
 	before := c.filesOf(3)
@@ -105,14 +105,14 @@ func TestLoneRestartInOldCluster(t *testing.T) {
 		return nil
 	})
 	c.change(1)
-	c.install(3, release06.build(t))
+	c.install(3, release07.build(t))
 	if after := c.filesOf(3); after != before {
 		t.Errorf("the node's files were\n%s\nand are now\n%s", before, after)
 	}
 
 	c.start(3)
 	c.waitHealthy(testtier.Guard)
-	c.wantFeatureLevel(3, release06.level)
+	c.wantFeatureLevel(3, release07.level)
 	c.wantVolumes(3)
 }
 

@@ -21,15 +21,17 @@ type release struct {
 
 var (
 	release05       = release{"0.5", "05f42ff19eee0371115b60e29c33eff6a410c0b2", 8}
-	release06       = release{"0.6", "4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07", 9}
-	previousRelease = release{"0.7", "a3df716f2224ebdb3f4072751fbdd0c42bab4889", 10}
+	release07       = release{"0.7", "a3df716f2224ebdb3f4072751fbdd0c42bab4889", 10}
+	previousRelease = release{"0.8", "037e7c4a9f7c4d0c26558311f08699f785dfbb0c", 11}
 
 	releases = []release{
 		{"0.1", "74141295ad98524e9a09b0a98e0c1467268c3826", 1},
 		{"0.2", "f15564cf5e0cf496c5c98a57faae2801c462f874", 5},
 		{"0.3", "50a3365e5f78dc06000d8d62aae22fd7547f53f4", 6},
 		{"0.4", "b18c3c956276db0a39ae9a294e9d2123505f1792", 7},
-		release05, release06, previousRelease,
+		release05,
+		{"0.6", "4ea3aa2828ad7636d0cfa7ee0bdd5dcf2b497d07", 9},
+		release07, previousRelease,
 	}
 )
 

@@ -43,12 +43,9 @@ func (c *PutIdentity) decode(d *codec.Dec) {
 // EINVAL for a node's own identity.
 type RemoveIdentity struct {
 	ID cluster.IdentityID
-	// Remember records the address for View.AddressWasRemoved. It needs FeatureRemovedAddresses.
+	// Remember records the address for View.AddressWasRemoved.
 	Remember bool
 }
-
-// FeatureRemovedAddresses covers RemoveIdentity.Remember.
-var FeatureRemovedAddresses = fsm.Feature{Name: "records of removed addresses", Level: cluster.Level11}
 
 // Kind implements fsm.Body.
 func (*RemoveIdentity) Kind() fsm.Kind { return KindRemoveIdentity }

@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// FeatureAsides is the feature of Rename.Aside.
-var FeatureAsides = fsm.Feature{Name: "hidden names of removed files", Level: cluster.Level11}
-
 // An Aside is the name to which a client has renamed a file that it has removed but still uses. The name is in no
 // directory, so to everything else the file is removed. The Aside only keeps the file from being reaped.
 // A Remove of the name ends the Aside, and a Link to the name turns it into an ordinary entry. A file has at most one.

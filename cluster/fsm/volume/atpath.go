@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// FeatureAtPath is the feature of AtPath.
-var FeatureAtPath = fsm.Feature{Name: "commands that verify a path", Level: cluster.Level11}
-
 // AtPath applies a command if Path still leads to the directory Dir, and otherwise fails with ESTALE. A command
 // names inodes, so without this check a rename could redirect it after the proposer has checked and resolved the path.
 type AtPath struct {

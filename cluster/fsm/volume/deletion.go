@@ -87,12 +87,6 @@ type DeleteEntries struct {
 	FreesQuota bool
 }
 
-// FeatureYieldingBins covers DeleteEntries.FreesQuota, the default trash of rules, and freeing bins when space is short.
-var FeatureYieldingBins = fsm.Feature{Name: "a trash that yields to writers", Level: cluster.Level11}
-
-// FeatureSparesSeals covers DeleteEntries.SparesSeals and DetachUnit.SparesSeals.
-var FeatureSparesSeals = fsm.Feature{Name: "deletions that spare unfinished seals", Level: cluster.Level11}
-
 // deletionGrowth refuses only deletions into a bin, which add names and free nothing.
 func deletionGrowth(_ View, body []byte) growth {
 	return refusedIf(decodeBody[DeleteEntries](body).Trash > 0)

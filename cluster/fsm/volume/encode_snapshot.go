@@ -103,7 +103,7 @@ func decodeSchedule(d *codec.Dec) SnapshotSchedule {
 	return SnapshotSchedule{Hourly: d.Uvarint16(), Daily: d.Uvarint16(), Weekly: d.Uvarint16()}
 }
 
-// monthlyFormat begins a stored schedule that has used FeatureMonthly. The monthly fields come first.
+// monthlyFormat begins a stored schedule that has had monthly snapshots. The monthly fields come first.
 const monthlyFormat = 2
 
 func appendScheduleState(dst []byte, s *scheduleState) []byte {

@@ -130,9 +130,6 @@ func (c *Extract) publish(tx *fsm.Tx, env *fsm.Envelope) cluster.Errno {
 	return errno
 }
 
-// FeatureSharedRestores covers ExtractFiles and StageUpdates.SharesBlobs.
-var FeatureSharedRestores = fsm.Feature{Name: "restores that share blobs among files", Level: cluster.Level11}
-
 // ExtractFiles does the work of Extract for several whole files at once. It creates them as Migrate
 // does, but marks none as a copy, so that no migration takes it for its own. It fails as Extract does.
 type ExtractFiles struct {

@@ -8,6 +8,10 @@ import "github.com/hawserfs/hawser/cluster/fsm"
 // The highest bit is byteNames, so a kind takes its number both with and without that bit. The
 // kinds that are listed with the bit accept names that are not UTF-8, and so do those for junctions,
 // removals and automatic deletions.
+//
+// Once the free numbers are used, a new command takes the kind 125, and its body begins with a second number
+// as a uvarint. A command must replay for ever, so add one only if ordinary commands under IfUnchanged or
+// AtPath cannot do the job.
 const (
 	KindFormat            fsm.Kind = 16
 	KindCreate            fsm.Kind = 17
@@ -114,7 +118,7 @@ const (
 	KindIndexParents     fsm.Kind = 122
 	KindListMigrants     fsm.Kind = 123
 	KindTransferClients  fsm.Kind = 124
-	// 125 is free.
+	_                    fsm.Kind = 125 // reserved as the prefix of a longer number
 
 	KindJudgeBlobs     fsm.Kind = 126
 	KindPutReplicaSets fsm.Kind = 127

@@ -31,7 +31,7 @@ type Migrate struct {
 }
 
 // ReplacedFiles makes a Migrate move the files that it replaces into the job's bin, unless Trash is 0.
-// The fields other than DirPath are as in DeleteEntries. They need FeatureYieldingBins.
+// The fields other than DirPath are as in DeleteEntries.
 type ReplacedFiles struct {
 	Trash   cluster.Time
 	Batch   uint64

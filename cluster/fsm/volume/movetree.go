@@ -8,8 +8,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-var featureMoveTree = fsm.Feature{Name: "moves of trees", Level: cluster.Level11}
-
 // MoveTree moves the file or tree at From, which must be Ino, to the unused path To, with root's privileges. It has
 // the effect of a RemoveTree and an UndoRemoval, but the tree is never in the trash. So it crosses quota trees
 // whatever their limits are, and CountQuotas then moves the usage, also that of files with hard links.

@@ -9,9 +9,6 @@ import (
 	"github.com/hawserfs/hawser/internal/period"
 )
 
-// FeatureMonthly is the feature of SnapshotSchedule.Monthly.
-var FeatureMonthly = fsm.Feature{Name: "monthly snapshots", Level: cluster.Level11}
-
 // A SnapshotSchedule is the number of snapshots to keep of each period. With 0, snapshots
 // of that period are neither created nor deleted.
 type SnapshotSchedule = period.Counts

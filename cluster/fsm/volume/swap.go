@@ -25,7 +25,7 @@ func (c *SwapSnapshotSchedule) decode(d *codec.Dec) {
 	c.decodeMonthly(d)
 }
 
-// appendMonthly appends the trailing fields of FeatureMonthly, unless both are 0.
+// appendMonthly appends the monthly counts as trailing fields, unless both are 0.
 func (c SwapSnapshotSchedule) appendMonthly(dst []byte) []byte {
 	if c.Old.Monthly == 0 && c.New.Monthly == 0 {
 		return dst

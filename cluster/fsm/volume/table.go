@@ -90,7 +90,7 @@ func commandRows() [256]row {
 
 		KindCreateSnapshot:      {command(applyCreateSnapshot), exempt, unscoped, uncharged},
 		KindDeleteSnapshot:      {command(applyDeleteSnapshot), exempt, unscoped, uncharged},
-		KindBeginTraces:         {command(applyBeginTraces).needs(FeatureTraces), exempt, noInodes, uncharged},
+		KindBeginTraces:         {command(applyBeginTraces), exempt, noInodes, uncharged},
 		KindSweepSnapshot:       {command(applySweepSnapshot), exempt, noInodes, uncharged},
 		KindRunSnapshotSchedule: {command(applyRunSnapshotSchedule), exempt, unscoped, uncharged},
 		KindBeginRestore:        {command(applyBeginRestore), grows, unscoped, beginRestoreCharge},
@@ -137,7 +137,7 @@ func commandRows() [256]row {
 		KindStepMirror:   {command(applyStepMirror), prepaid, unscoped, rootCharge},
 
 		KindExtract:      {command(applyExtract), grows, unscoped, extractCharge},
-		KindExtractFiles: {command(applyExtractFiles).needs(FeatureSharedRestores), grows, unscoped, extractFilesCharge},
+		KindExtractFiles: {command(applyExtractFiles), grows, unscoped, extractFilesCharge},
 		KindStepAudit:    {command(applyStepAudit), exempt, noInodes, uncharged},
 		KindReviewBlobs:  {command(applyReviewBlobs), exempt, noInodes, uncharged},
 
@@ -150,13 +150,13 @@ func commandRows() [256]row {
 		KindForgetNotes: {command(applyForgetNotes), noGrowth, noInodes, uncharged},
 
 		KindIfUnchanged:  {command(applyIfUnchanged), inIfUnchanged.growth, unscoped, inIfUnchanged.charge},
-		KindAtPath:       {command(applyAtPath).needs(FeatureAtPath), inAtPath.growth, unscoped, inAtPath.charge},
+		KindAtPath:       {command(applyAtPath), inAtPath.growth, unscoped, inAtPath.charge},
 		KindPinSnapshots: {command(applyPinSnapshots), exempt, unscoped, uncharged},
 
 		KindRemoveTree:  {command(applyRemoveTree), exempt, unscoped, uncharged},
 		KindUndoRemoval: {command(applyUndoRemoval), exempt, unscoped, uncharged},
 		KindFreeRemoval: {command(applyFreeRemoval), exempt, unscoped, uncharged},
-		KindMoveTree:    {command(applyMoveTree).needs(featureMoveTree), exempt, unscoped, uncharged},
+		KindMoveTree:    {command(applyMoveTree), exempt, unscoped, uncharged},
 
 		KindDeleteEntries:    {command(applyDeleteEntries), deletionGrowth, unscoped, rootCharge},
 		KindChangeGuard:      {command(applyChangeGuard), exempt, noInodes, uncharged},

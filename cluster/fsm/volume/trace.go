@@ -16,9 +16,6 @@ import (
 // Once a file is removed, the regular file that takes its name is its successor. An index leads from
 // the names to the traces, so that they follow each successor that is renamed.
 
-// FeatureTraces is the feature of BeginTraces and of Format.Traces.
-var FeatureTraces = fsm.Feature{Name: "traces of the files in snapshots", Level: cluster.Level11}
-
 // maxFollowers bounds the traces that follow one rename. Each snapshot can have another file of
 // a name. It must not change: logs replay with it.
 const maxFollowers = MaxSnapshots

@@ -120,7 +120,7 @@ func (g *Guard) cachedView(call *oncrpc.Call, c *connection, cache *viewCache, p
 	if v == nil || v.access != access {
 		who := caller{
 			flavor: flavors[flavor], transport: transports[call.Transport],
-			trustedPort: privileged || call.Cred.GSS != nil, rdma: call.Conn != nil && call.Conn.RDMA(), trustedRDMA: access.Table.TrustsRDMA,
+			trustedPort: privileged || call.Cred.GSS != nil, rdma: call.Conn != nil && call.Conn.RDMA(),
 		}
 		v = newView(g, access, who)
 		v.host, v.security = c.host, v.security|uint8(slot)<<1

@@ -21,7 +21,6 @@ type caller struct {
 	transport   exports.Transports
 	trustedPort bool // privileged, or irrelevant because of Kerberos or RDMA
 	rdma        bool
-	trustedRDMA bool // see exports.Table.TrustsRDMA
 }
 
 // refusedByRDMA reports whether the caller uses RDMA, and a rule, which may be nil, refuses that.
@@ -31,7 +30,7 @@ func (who caller) refusedByRDMA(r *exports.Rule) bool {
 	}
 	// A flavor that sec= excludes can only negotiate another one, unless it may take locks.
 	_, allowed := r.Options.For(who.flavor)
-	if who.trustedRDMA || !allowed && !r.Options.InsecureLocks {
+	if !allowed && !r.Options.InsecureLocks {
 		return r.Options.RDMA == exports.RDMARefused
 	}
 	return !r.Options.AdmitsRDMA(who.flavor)

@@ -15,8 +15,6 @@ type ClusterRestore struct {
 	Remotes map[string]string `json:"remotes"`
 	Notices []string          `json:"notices,omitempty"` // what the backup or this cluster lacks
 	backup.Facts
-	// WithSettings is always true. Without it, the command of release 0.7 would restore no settings.
-	WithSettings bool `json:"with_settings,omitempty"`
 	// WasPaused means that the automatic deletions of the old cluster were paused.
 	WasPaused bool `json:"was_paused,omitempty"`
 }

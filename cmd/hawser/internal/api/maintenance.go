@@ -44,8 +44,6 @@ type Process struct {
 	// ID differs after each start.
 	ID      string `json:"id,omitempty"`
 	Version string `json:"version,omitempty"`
-	// Level is the cluster's feature level. Without it, the command of release 0.7 would begin no maintenance.
-	Level cluster.Level `json:"level,omitempty"`
 	// RestartDue says that it has been running since PlanRestart.
 	RestartDue bool `json:"restart_due,omitempty"`
 	// PlanFailed says that the latest PlanRestart has failed on this node, so other nodes may lack RestartDue.

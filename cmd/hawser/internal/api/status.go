@@ -101,7 +101,7 @@ func (s *Status) Merge(other Status) {
 			c.Groups = append(c.Groups, g)
 		}
 	}
-	for _, p := range other.Problems() {
+	for _, p := range other.Cluster.Details {
 		if !slices.Contains(c.Problems, p.Text) {
 			c.Report(p.ReportedBy(string(other.Cluster.Self)))
 		}

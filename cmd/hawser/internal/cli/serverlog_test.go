@@ -42,7 +42,7 @@ func TestServerOutlivesLogReader(t *testing.T) {
 			d.must(server.Start())
 			d.until("the server reports its log", func() (string, bool) {
 				st, err := api.Dial(n.conf.Listen.Admin).Status(d.Context())
-				return fmt.Sprint(err, st.Cluster.Problems), st.Problems().Has(problem.LogBlocked)
+				return fmt.Sprint(err, st.Cluster.Problems), st.Cluster.Details.Has(problem.LogBlocked)
 			})
 			d.exec(n, "cluster", "init", "--insecure", "--copies", "1")
 			d.mount(n, "main", d.writeFile)

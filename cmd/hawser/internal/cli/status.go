@@ -28,7 +28,7 @@ func statusCommand() *cobra.Command {
 }
 
 func writeStatus(w io.Writer, st api.Status) {
-	c, advice := st.Cluster, newAdvice(st.Problems())
+	c, advice := st.Cluster, newAdvice(st.Cluster.Details)
 	if !c.Member && c.Details.Has(problem.NodeDataMissing) {
 		fmt.Fprintf(w, "node %s (hawser %s) is not a member of a cluster\n", c.Self, st.Version)
 		advice.writeProblems(w, c.Problems)

@@ -190,21 +190,3 @@ func TestTokenForOneTree(t *testing.T) {
 		t.Errorf("the paths of claims are %q, %v", roots, err)
 	}
 }
-
-// A node of the previous release would take the paths of such a token for those of claims.
-func TestTreeTokenWaitsForTheUpgrade(t *testing.T) {
-	f := startForestOn(t, node.Host{InitialLevel: cluster.OldestLevel}, func(*conf.Config) {}, t.TempDir(), "a")
-	f.says("mkdir /main/a")
-	commands := []string{"token create home --role tree --path /main/home", "mv /main/a /main/b"}
-	for _, command := range commands {
-		if out, err := f.try(command); err == nil || !strings.Contains(out, "hawser upgrade") {
-			t.Errorf("%s: got %s", command, out)
-		}
-	}
-	f.says("rm /main/a")
-	f.says("rm undo /main/a")
-	f.says("upgrade finish --yes")
-	for _, command := range commands {
-		f.says(command)
-	}
-}

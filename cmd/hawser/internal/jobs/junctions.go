@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
@@ -21,9 +19,6 @@ const (
 	junctionTimeout = 5 * time.Minute
 )
 
-// featureDefaultJunctions changes stored schedules, so it waits until no rollback is possible.
-var featureDefaultJunctions = fsm.Feature{Name: "schedules that include junctions by default", Level: cluster.Level11}
-
 // runJunctions completes the changes of a volume's junctions that a command has left unfinished, and
 // makes the schedules of release 0.7 include junctions, while this node leads the volume.
 func (cfg *Config) runJunctions(ctx context.Context, v *member.Volume) {
@@ -36,9 +31,6 @@ func (cfg *Config) runJunctions(ctx context.Context, v *member.Volume) {
 			ctx, cancel := context.WithTimeout(ctx, junctionTimeout)
 			defer cancel()
 			err := cfg.Member.Junctions().Settle(ctx, v)
-			if featureDefaultJunctions.Check(cfg.Member.Level()) != nil {
-				return err
-			}
 			return cmp.Or(inner.DefaultInSnapshots(ctx, v), backup.DefaultJunctions(ctx, v), err)
 		},
 	})

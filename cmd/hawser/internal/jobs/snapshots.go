@@ -43,7 +43,7 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 // snapshotRound commits each pending command once, and reports whether any succeeded.
 func (cfg *Config) snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
-	if cfg.Member.Level() >= volume.FeatureTraces.Level && v.View().Formatted() && !v.View().Tracing() {
+	if v.View().Formatted() && !v.View().Tracing() {
 		commands = append(commands, volume.BeginTraces{})
 	}
 	due, err := duePeriods(ctx, v)

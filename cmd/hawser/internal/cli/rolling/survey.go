@@ -28,7 +28,7 @@ func (r *run) survey(ctx context.Context) (survey, error) {
 	if err != nil {
 		return survey{}, err
 	}
-	s := survey{self: status.Cluster.Self, processes: processes, problems: status.Problems()}
+	s := survey{self: status.Cluster.Self, processes: processes, problems: status.Cluster.Details}
 	for _, node := range status.Cluster.Nodes {
 		// The maintenance of a node hides that it is down.
 		if p := s.find(node.ID); p != nil && p.Error == "" && node.State != "up" {

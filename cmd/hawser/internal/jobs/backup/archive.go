@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
@@ -25,9 +24,6 @@ const (
 	// keptArchiveJobs bounds the records of a volume's finished archives, which would otherwise reach volume.MaxJobs.
 	keptArchiveJobs = 100
 )
-
-// FeatureArchives is the feature of header.Directory.
-var FeatureArchives = fsm.Feature{Name: "backups of a directory", Level: cluster.Level11}
 
 // Archive requests an archive of the directory at a path within v, such as "/a/b". change edits the stored options.
 func (s Stores) Archive(ctx context.Context, v Volume, dir string, l Location, when Trigger, change func(*Options)) (Status, error) {

@@ -97,10 +97,8 @@ func (x *copier) createAll(ctx context.Context, inodes []*copied) error {
 	if err := x.createDirs(ctx, dirs); err != nil {
 		return err
 	}
-	if x.sharesBlobs() {
-		if err := x.createSmall(ctx, small); err != nil {
-			return err
-		}
+	if err := x.createSmall(ctx, small); err != nil {
+		return err
 	}
 	if err := x.createEach(ctx, files); err != nil {
 		return err

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 )
@@ -16,9 +15,6 @@ import (
 // an outer volume, and is named after their location. It is separate from the volume's backup job, because
 // it can precede that job and must outlast it. Stores.Include and the job itself both obey it.
 const TypeExclusion = "exclusion"
-
-// FeatureExclusions is the feature of TypeExclusion.
-var FeatureExclusions = fsm.Feature{Name: "volumes that stay out of backups", Level: cluster.Level11}
 
 // A Root has the permissions of an excluded volume's root, which a restore gives to the empty volume.
 type Root struct {

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/internal/period"
 )
@@ -63,5 +62,4 @@ func TestThinningWaits(t *testing.T) {
 	if !rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 3}}) || rule.KeepsFewer(Retention{Periods: period.Counts{Monthly: 1}}) {
 		t.Error("the counts of a period are not compared")
 	}
-	wantError(t, rule.CheckLevel(cluster.Level10), "upgrade")
 }

@@ -42,17 +42,6 @@ type Retention struct {
 	Periods period.Counts `json:"keep_periods,omitzero"`
 }
 
-// featurePeriods is the feature of Retention.Periods.
-var featurePeriods = fsm.Feature{Name: "backups that are kept by period", Level: cluster.Level11}
-
-// CheckLevel returns an error if a node of a cluster at that level might ignore a part of the retention.
-func (r Retention) CheckLevel(level cluster.Level) error {
-	if r.Periods.Total() == 0 {
-		return nil
-	}
-	return featurePeriods.Check(level)
-}
-
 // Options are the settings of a job that a user chooses.
 type Options struct {
 	Rate  uint64        `json:"rate,omitempty"`     // bytes per second; 0: the default

@@ -140,20 +140,13 @@ func TestStagedUpdatesShareBlobs(t *testing.T) {
 	d.wantTree(want)
 }
 
-// TestWhoSharesNoBlobs covers a cluster with nodes of the previous release, and a standby, which could not free a part of a blob.
-func TestWhoSharesNoBlobs(t *testing.T) {
+// TestStandbySharesNoBlobs covers a standby, which could not free a part of a blob.
+func TestStandbySharesNoBlobs(t *testing.T) {
 	s := newSmallFiles(t)
 	shares := func(b fsm.Body) bool {
 		c, _ := b.(volume.StageUpdates)
 		return c.SharesBlobs || b.Kind() == volume.KindExtractFiles
 	}
-	s.bothRestores(func(d *site, jobType, path string) {
-		d.newHost(1).level = cluster.Level10
-		if d.runUntil(jobType, shares) {
-			t.Fatalf("%s: proposed a command that old nodes cannot apply", jobType)
-		}
-		d.wantCopy(path, s.subtree("/"))
-	})
 	d := s.mirror(Options{Follow: true})
 	d.runUntil(TypeRestore, func(b fsm.Body) bool { return shares(b) || d.reached(1) })
 	if !d.reached(1) {

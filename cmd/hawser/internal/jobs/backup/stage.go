@@ -92,7 +92,7 @@ func (t *task) admitTrash(ctx context.Context) error {
 // commitUpdates stores the data of updates and stages them. It returns how many are staged.
 func (t *task) commitUpdates(ctx context.Context, updates []volume.Update, placings []placing) (staged int, err error) {
 	// A standby cannot pack, so a shared blob would keep all its space there until its last file is gone.
-	shares := t.sharesBlobs() && !t.spec.Follow
+	shares := !t.spec.Follow
 	commands, groups := planCommands(updates, placings, shares)
 	err = inParallel(ctx, len(groups), func(ctx context.Context, i int) error { return t.storeData(ctx, groups[i]) })
 	for _, c := range commands {
@@ -107,9 +107,6 @@ func (t *task) commitUpdates(ctx context.Context, updates []volume.Update, placi
 	}
 	return staged, err
 }
-
-// sharesBlobs reports whether all nodes can restore several files into one blob.
-func (t *task) sharesBlobs() bool { return volume.FeatureSharedRestores.Check(t.Host.Level()) == nil }
 
 // A blobGroup has the updates of one command whose data goes into one blob.
 type blobGroup struct {

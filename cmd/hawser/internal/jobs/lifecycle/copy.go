@@ -40,8 +40,6 @@ var (
 	errLongManifest = errors.New("the entry has too many files for one manifest: pack them, or split the entry")
 )
 
-var featureWitness = fsm.Feature{Name: "copies that notice a restore of all nodes", Level: cluster.Level11}
-
 // copyNames returns the names that the copy of a unit can have, in order of preference.
 func (u *unit) copyNames() []string {
 	dated := u.Name + "~" + time.Unix(0, int64(u.born)).UTC().Format("20060102T150405Z")
@@ -136,7 +134,7 @@ func (p *pass) history() cluster.WriterID { return historyMark(p.view) ^ p.Rewou
 // restored from images. A pass that claims objects first calls advanceWitness, so the time in the bucket can be ahead of
 // the cursor's only if the volume has forgotten such a pass. A time that cannot be verified counts as ahead.
 func (c *copier) checkWitness(ctx context.Context) error {
-	if c.witnessed || featureWitness.Check(c.Net.Level()) != nil {
+	if c.witnessed {
 		return nil
 	}
 	known := max(c.Witness, c.run.Job().Created)
@@ -156,7 +154,7 @@ func (c *copier) checkWitness(ctx context.Context) error {
 
 // advanceWitness saves a later time in the cursor, and then stores it in the bucket. Once is enough for a pass.
 func (c *copier) advanceWitness(ctx context.Context) error {
-	if c.witnessed || featureWitness.Check(c.Net.Level()) != nil {
+	if c.witnessed {
 		return nil
 	}
 	c.Witness = max(c.now, c.Witness+1, c.run.Job().Created+1)

@@ -80,7 +80,7 @@ func (p *pass) delete(ctx context.Context, u *unit) error {
 
 func (p *pass) detachCommand(u *unit, successors []volume.UnitRef) volume.DetachUnit {
 	c := volume.DetachUnit{UnitTarget: p.target(u.dir.attr.Ino, u.ref), Path: u.dir.path, Successors: slices.Clone(successors)}
-	c.SparesSeals = p.Net.SparesSeals()
+	c.SparesSeals = true
 	c.Large = p.omitLargeDigest(&c.UnitRef)
 	for i := range c.Successors {
 		if p.omitLargeDigest(&c.Successors[i]) {

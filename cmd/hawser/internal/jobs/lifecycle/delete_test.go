@@ -222,15 +222,12 @@ func TestJobChecksLargeUnit(t *testing.T) {
 	}
 }
 
-// TestDetachmentSparesSeals checks that a detachment spares unfinished seals as soon as all nodes know that option.
+// TestDetachmentSparesSeals checks that a detachment spares unfinished seals.
 func TestDetachmentSparesSeals(t *testing.T) {
 	f := newFixture(t, Rule{Keep: 1}, "a/f=1", "b/f=1")
 	p, u := f.dueUnit()
-	for level, want := range map[cluster.Level]bool{cluster.Level10: false, cluster.Level11: true} {
-		p.Net.Level = func() cluster.Level { return level }
-		if c := p.detachCommand(u, nil); c.SparesSeals != want {
-			t.Errorf("at level %d: got %+v", level, c)
-		}
+	if c := p.detachCommand(u, nil); !c.SparesSeals {
+		t.Errorf("got %+v", c)
 	}
 }
 

@@ -36,7 +36,7 @@ func StartPass(ctx context.Context, v Volume, rule volume.JobKey) error {
 
 // trash returns how long the pass's deletions can be undone.
 func (p *pass) trash() time.Duration {
-	if p.Trash > 0 || p.NoTrash || !p.Net.BinsYield() {
+	if p.Trash > 0 || p.NoTrash {
 		return p.Trash
 	}
 	return p.DefaultTrash.Truncate(time.Second)

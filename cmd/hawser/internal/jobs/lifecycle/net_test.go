@@ -479,27 +479,24 @@ func TestBinsFollowTheClock(t *testing.T) {
 	}
 }
 
-// TestDefaultTrash runs rules that have not chosen a trash, or have turned it off. Only the former may keep one, and
-// only once the upgrade is finished.
+// TestDefaultTrash runs rules that have not chosen a trash, or have turned it off. Only the former may keep one.
 func TestDefaultTrash(t *testing.T) {
 	for _, rule := range bothKinds {
 		for _, x := range []struct {
 			setting string
-			level   cluster.Level
 			want    time.Duration
 		}{
-			{"default", cluster.Level11, 24 * time.Hour},
-			{"default", cluster.Level10, 0},
-			{"1h", cluster.Level11, time.Hour},
-			{"none", cluster.Level11, 0},
-			{"0", cluster.Level11, 0},
+			{"default", 24 * time.Hour},
+			{"1h", time.Hour},
+			{"none", 0},
+			{"0", 0},
 		} {
 			if err := rule.trashSetting().Set(x.setting); err != nil {
 				t.Fatal(err)
 			}
 			f := newFixture(t, rule, "a=1")
 			w := f.worker()
-			w.DefaultTrash, w.Net.Level = 24*time.Hour, func() cluster.Level { return x.level }
+			w.DefaultTrash = 24 * time.Hour
 			f.check(f.attemptWith(w))
 			f.expect("")
 			var got time.Duration

@@ -138,7 +138,7 @@ func (h *Helper) Execute(ctx context.Context, m Migrator, t *Task) ([]Outcome, e
 	if <-shared.ready; shared.err != nil {
 		return nil, shared.err
 	}
-	w := worker{m.Destination, x, t.Fence, m.Net.BinsYield}
+	w := worker{m.Destination, x, t.Fence}
 	if t.Local != nil {
 		return w.executeLocal(ctx, shared.tree, t)
 	}

@@ -89,7 +89,7 @@ func (m Migrator) Run(ctx context.Context, record *durable.Run) error {
 		return err
 	}
 	x.Job = record.Job()
-	p := &pass{worker: worker{m.Destination, x, x.Job.SpecFence(), m.Net.BinsYield}, migrator: &m, record: record, progress: x.Cursor}
+	p := &pass{worker: worker{m.Destination, x, x.Job.SpecFence()}, migrator: &m, record: record, progress: x.Cursor}
 	if _, exists := m.Volume.View().Inode(x.Root); !exists {
 		m.Logger.Info("migration abandoned: its directory was deleted", "path", x.Path)
 		return forgetAllNotes(ctx, m.Volume, x.Job)

@@ -88,8 +88,6 @@ type worker struct {
 	Destination
 	Migration
 	fence volume.SpecFence
-	// keepsReplaced reports whether the cluster can move replaced files to the trash.
-	keepsReplaced func() bool
 }
 
 // execute runs a task whose files dir can open.
@@ -299,7 +297,7 @@ func (w *worker) commitChanges(ctx context.Context, dir cluster.Ino, dirPath str
 // commitReplacing commits a command so that the files which it replaces go to the trash. dirPath leads from the root to c.Dir.
 func (w *worker) commitReplacing(ctx context.Context, dirPath string, c volume.Migrate) (cluster.Ino, error) {
 	replaces := slices.ContainsFunc(c.Steps, func(s volume.MigrationStep) bool { return s.Old != 0 })
-	if replaces && w.Trash > 0 && w.keepsReplaced() && dirPath != "" {
+	if replaces && w.Trash > 0 && dirPath != "" {
 		root := w.Volume.View().DirPaths([]cluster.Ino{w.Root})[w.Root]
 		if max(len(root), len(dirPath)) <= volume.MaxRemovalPath {
 			c.Replaced = volume.ReplacedFiles{Trash: cluster.Time(w.Trash), Batch: w.Pass, Root: w.Root, Path: root, DirPath: dirPath}

@@ -113,12 +113,6 @@ type Net struct {
 	Level func() cluster.Level
 }
 
-// SparesSeals reports whether a command that deletes may have the field of that name set.
-func (n Net) SparesSeals() bool { return volume.FeatureSparesSeals.Check(n.Level()) == nil }
-
-// BinsYield reports whether bins are free of quotas, and give way to writers.
-func (n Net) BinsYield() bool { return volume.FeatureYieldingBins.Check(n.Level()) == nil }
-
 // A Pass deletes entries of one tree for one attempt at a job. It holds no state of its own, so it
 // is safe for concurrent use, and the next attempt makes another.
 type Pass struct {
@@ -281,7 +275,7 @@ func (p *Pass) deleteSome(ctx context.Context, req *Request, entries []volume.Do
 	c := volume.DeleteEntries{
 		Fence: p.Fence, Cause: p.Cause, Title: p.Title, Reason: req.Reason, Root: p.Root, Path: p.Path,
 		Trash: cluster.Time(p.Trash), Batch: p.Batch, DeletionTerms: req.DeletionTerms, Entries: entries, UnitSize: req.UnitSize,
-		SparesSeals: p.SparesSeals(), FreesQuota: p.BinsYield(),
+		SparesSeals: true, FreesQuota: true,
 	}
 	err := p.commit(ctx, c)
 	if errors.Is(err, cluster.ENOSPC) && p.TrashOptional {

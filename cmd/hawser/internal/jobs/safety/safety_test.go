@@ -336,18 +336,6 @@ func TestOnlyOptionalTrashIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestDeleteDuringUpgrade checks that a command has no option that the previous release lacks.
-func TestDeleteDuringUpgrade(t *testing.T) {
-	f := newFixture(t)
-	f.pass.Level = func() cluster.Level { return cluster.Level10 }
-	if _, err := f.pass.Delete(t.Context(), requestFor(f.file("a"))); err != nil {
-		t.Fatal(err)
-	}
-	if c := f.proposed[0].(volume.DeleteEntries); c.SparesSeals || c.FreesQuota {
-		t.Errorf("proposed %+v", c)
-	}
-}
-
 // TestEndUserSealReportsBeginning checks that only a command that has succeeded counts as the beginning of an unsealing,
 // and that a seal which is ending already gets no command.
 func TestEndUserSealReportsBeginning(t *testing.T) {

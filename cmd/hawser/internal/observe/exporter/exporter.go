@@ -90,7 +90,7 @@ func (e *Exporter) fillCluster(s metrics.Sink) {
 	s.Flag(metrics.Member, st.Cluster.Member)
 	s.Flag(metrics.Serving, len(st.Serving) > 0)
 	s.Set(metrics.Problems, float64(len(st.Cluster.Problems)))
-	s.Problems(st.Problems())
+	s.Problems(st.Cluster.Details)
 	for _, x := range st.Cluster.Nodes {
 		if x.State != "removed" {
 			s.Flag(metrics.NodeUp, x.State == "up", string(x.ID))

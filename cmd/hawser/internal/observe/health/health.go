@@ -35,7 +35,7 @@ func Unknown(err error) Report {
 
 // Assess evaluates a status. The severity never depends on the text of a problem.
 func Assess(st api.Status) Report {
-	r := Report{Status: problem.OK, Critical: []string{}, Problems: append([]string{}, st.Cluster.Problems...), Details: st.Problems()}
+	r := Report{Status: problem.OK, Critical: []string{}, Problems: append([]string{}, st.Cluster.Problems...), Details: st.Cluster.Details}
 	r.Risks = slices.Concat(st.Risks, st.RackRisks)
 	r.Open = st.Cluster.Member && st.Cluster.PeerTLS == cluster.TLSOff.String()
 	for _, p := range r.Details {

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -32,38 +31,6 @@ func TestSeverity(t *testing.T) {
 	} {
 		if r := assess(problem.NodeDown, k, k); r.Status != problem.Critical || len(r.Critical) != 1 {
 			t.Errorf("%s: got %+v", k, r)
-		}
-	}
-}
-
-func TestServerWithoutTypedProblems(t *testing.T) {
-	status := func() api.Status {
-		return api.Status{Cluster: member.Status{
-			Self: "n1", Member: true, Problems: []string{"group 0 has no leader"},
-			Nodes:      []member.NodeStatus{{ID: "n1"}, {ID: "n2", Sick: "disk"}},
-			Stores:     []member.StoreStatus{{ID: 1}, {ID: 2, Full: true}},
-			Groups:     []member.GroupStatus{{Leader: "n1"}},
-			Volumes:    []member.VolumeStatus{{Name: "main"}},
-			Identities: []member.IdentityStatus{{Address: "10.0.0.50/24", State: "serving"}, {Home: "n2", State: "unserved"}},
-		}}
-	}
-	if got := Assess(status()); got.Status != problem.Warning {
-		t.Errorf("degraded: got %+v", got)
-	}
-	for want, change := range map[string]func(*api.Status){
-		"node n1 is not an active member of a cluster": func(s *api.Status) { s.Cluster.Member = false },
-		"node n1 is sick":                                       func(s *api.Status) { s.Cluster.Nodes[0].Sick = "disk" },
-		"group 0 has no leader":                                 func(s *api.Status) { s.Cluster.Groups[0].Leader = "" },
-		"volume main has unreadable data":                       func(s *api.Status) { s.Cluster.Volumes[0].Sets.Lost = 1 },
-		"writes to volume main are blocked":                     func(s *api.Status) { s.WritesBlocked = []string{"main"} },
-		"all disks are full":                                    func(s *api.Status) { s.Cluster.Stores[0].Full = true },
-		"the takeover hook has not routed address 10.0.0.50/24": func(s *api.Status) { s.Cluster.Identities[0].Hook = member.HookUnrouted },
-		"no node serves address 10.0.0.50/24":                   func(s *api.Status) { s.Cluster.Identities[0].State = "unserved" },
-	} {
-		st := status()
-		change(&st)
-		if got := Assess(st); got.Status != problem.Critical || !slices.Equal(got.Critical, []string{want}) {
-			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
 }

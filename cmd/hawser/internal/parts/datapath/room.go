@@ -41,7 +41,7 @@ func (p *Path) YieldingBins(v *member.Volume) []volume.Removal {
 	_, mirror := view.Mirror()
 	settings, err := p.member.Registry()
 	kept := err != nil || settings.DeletionsPaused() || mirror || v.Record().State != registry.VolumeLive
-	if kept || volume.FeatureYieldingBins.Check(p.member.Level()) != nil {
+	if kept {
 		return nil
 	}
 	return slices.DeleteFunc(view.Removals(), func(r volume.Removal) bool { return !view.IsBin(&r) })

@@ -12,7 +12,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
@@ -29,9 +28,6 @@ const (
 	verifyTimeout = 5 * time.Second
 	maxTokenTTL   = 100 * 365 * 24 * time.Hour
 )
-
-// The previous release refuses a role that it does not know, but would take the token's paths for those of claims.
-var featureTreeTokens = fsm.Feature{Name: "tokens of the role tree", Level: cluster.Level11}
 
 func describeAPIToken(t registry.APIToken) api.APIToken {
 	out := api.APIToken{Name: t.Name, Role: api.Role(t.Role), Paths: t.Paths, Created: timeOf(t.Created)}
@@ -62,11 +58,6 @@ func (svc *tokenService) CreateAPIToken(ctx context.Context, req api.APITokenReq
 	}
 	if err := checkTokenRequest(req); err != nil {
 		return api.APIToken{}, err
-	}
-	if req.Role == api.RoleTree {
-		if err := featureTreeTokens.Check(r.Level()); err != nil {
-			return api.APIToken{}, err
-		}
 	}
 	secret, now := api.APITokenPrefix+rand.Text()+rand.Text(), time.Now()
 	t := registry.APIToken{Name: req.Name, Digest: sha256.Sum256([]byte(secret)), Role: string(req.Role), Created: cluster.Time(now.UnixNano())}

@@ -161,11 +161,6 @@ func (svc *backupService) CheckBackup(ctx context.Context, name, location string
 	return svc.stores().CheckDestination(ctx, l, new(v.View()))
 }
 
-// checkOptions returns an error unless the options are valid, and every node understands them.
-func (svc *backupService) checkOptions(o backup.Options) error {
-	return cmp.Or(o.Check(), o.CheckLevel(svc.member.Level()))
-}
-
 // optionChange returns the change that a request makes to the stored options.
 func optionChange(req api.CreateBackupRequest) func(*backup.Options) {
 	return func(o *backup.Options) {
@@ -188,7 +183,7 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 	}
 	v, top, volumeErr := Lookup(ctx, svc.member, req.Volume)
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(svc.checkOptions(requested), volumeErr, err); err != nil {
+	if err = cmp.Or(requested.Check(), volumeErr, err); err != nil {
 		return job, err
 	}
 	when := backup.Now
@@ -198,7 +193,7 @@ func (svc *backupService) CreateBackup(ctx context.Context, req api.CreateBackup
 		when = backup.OnSchedule
 	}
 	if _, dir := splitVolume(req.Volume); dir != "" {
-		if err := cmp.Or(backup.FeatureArchives.Check(svc.member.Level()), checkArchivable(req.Volume, &top)); err != nil {
+		if err := checkArchivable(req.Volume, &top); err != nil {
 			return job, err
 		}
 		return svc.stores().Archive(ctx, v, "/"+dir, l, when, change)
@@ -227,7 +222,7 @@ func checkArchivable(name string, a *cluster.Attr) error {
 // checkedRepository opens the repository of a request whose options and backup are valid.
 func (svc *backupService) checkedRepository(ctx context.Context, req api.BackupRequest) (*backup.Repository, error) {
 	r, err := svc.repository(ctx, req.Location)
-	if err = cmp.Or(svc.checkOptions(req.Options), err); err != nil {
+	if err = cmp.Or(req.Options.Check(), err); err != nil {
 		return nil, err
 	}
 	if req.Junctions {
@@ -248,7 +243,7 @@ func (svc *backupService) VerifyBackups(ctx context.Context, req api.BackupReque
 // the unfinished backups of cancelled jobs there, except those of a pool that is down.
 func (svc *backupService) PruneBackups(ctx context.Context, req api.BackupRequest) (api.BackupJob, error) {
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(svc.checkOptions(req.Options), err); err != nil {
+	if err = cmp.Or(req.Options.Check(), err); err != nil {
 		return api.BackupJob{}, err
 	}
 	discarded, err := svc.routed.DiscardBackups(ctx, req.Location)
@@ -383,7 +378,7 @@ func (svc *backupService) CancelBackup(ctx context.Context, req api.CancelBackup
 		}
 		if outer := backup.OuterLocation(j, v.Info.ID); outer != "" && j.Location == req.Location {
 			var exclusion api.BackupJob
-			exclusion, notHeld = svc.exclude(ctx, v, outer)
+			exclusion, notHeld = backup.Exclude(ctx, v, outer)
 			exclusions = append(exclusions, exclusion)
 		}
 		err = backup.Cancel(ctx, v, j, req.Forget && j.Type != backup.TypeBackup)

@@ -51,17 +51,10 @@ func (svc *backupService) ExcludeVolume(ctx context.Context, req api.ExclusionRe
 	if slices.ContainsFunc(backup.Statuses(v), func(j api.BackupJob) bool { return j.Type == backup.TypeBackup && j.Location == l.Name }) {
 		return cluster.EINVAL.Errorf("%q holds the backups of volume %s itself: stop them with `hawser backup cancel`", l.Name, v.Name())
 	}
-	if _, err := svc.exclude(ctx, v, l.Name); err != nil {
+	if _, err := backup.Exclude(ctx, v, l.Name); err != nil {
 		return err
 	}
 	return backup.StopExcluded(ctx, v, l.Name)
-}
-
-func (svc *backupService) exclude(ctx context.Context, v *member.Volume, outer string) (api.BackupJob, error) {
-	if err := backup.FeatureExclusions.Check(svc.member.Level()); err != nil {
-		return api.BackupJob{}, err
-	}
-	return backup.Exclude(ctx, v, outer)
 }
 
 // BackupJunctions returns the junctions that a backup includes. 0 means the newest.

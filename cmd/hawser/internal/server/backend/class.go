@@ -69,7 +69,7 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	if err := svc.placement.check(c); err != nil {
 		return class, err
 	}
-	if err := commitAt(ctx, svc.member, v, class.Path, a.Ino, &volume.SetClass{Ino: a.Ino, Class: c}); err != nil {
+	if err := commitAt(ctx, v, class.Path, a.Ino, &volume.SetClass{Ino: a.Ino, Class: c}); err != nil {
 		return class, err
 	}
 	if err := waitForSets(ctx, v, c); err != nil {

@@ -22,7 +22,7 @@ func (svc *backupService) CreateClusterBackup(ctx context.Context, req api.Creat
 	change := optionChange(req)
 	change(&requested)
 	l, err := svc.resolveLocation(ctx, req.Location)
-	if err = cmp.Or(svc.checkOptions(requested), err); err != nil {
+	if err = cmp.Or(requested.Check(), err); err != nil {
 		return job, err
 	}
 	if req.Junctions != nil && !*req.Junctions {

@@ -56,7 +56,7 @@ func (svc *backupService) BeginClusterRestore(ctx context.Context, req api.Backu
 	out = api.ClusterRestore{
 		Progress: progress, Backup: saved.Backup, Encrypted: repo.KeyName() != "", Volumes: saved.Volumes, Dump: saved.Dump,
 		Remotes: map[string]string{}, Notices: saved.Omissions,
-		Facts: saved.Facts, WithSettings: true, WasPaused: saved.DeletionsPaused,
+		Facts: saved.Facts, WasPaused: saved.DeletionsPaused,
 	}
 	for _, remote := range saved.Remotes {
 		if err := svc.restoreRemote(ctx, remote, &out); err != nil {

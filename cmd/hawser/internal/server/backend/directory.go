@@ -58,7 +58,7 @@ func (svc *directoryService) CreateDirectory(ctx context.Context, req api.Direct
 	if dir.Type != cluster.TypeDirectory {
 		return cluster.ENOTDIR.Errorf("%q is a %s, not a directory", path.Clean(parent), typeName(dir.Type))
 	}
-	err = commitAt(ctx, svc.member, v, parent, dir.Ino, &volume.Create{
+	err = commitAt(ctx, v, parent, dir.Ino, &volume.Create{
 		Dir: dir.Ino, Name: name, Type: cluster.TypeDirectory, How: volume.Guarded, Gen: max(1, rand.Uint32()),
 		Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetUID | cluster.SetGID, Mode: req.Mode, UID: req.UID, GID: req.GID},
 	})
@@ -92,5 +92,5 @@ func (svc *directoryService) SetPermissions(ctx context.Context, req api.Directo
 		}
 		set.Mask, set.ACL = set.Mask|cluster.SetACL, both.Encode()
 	}
-	return commitAt(ctx, svc.member, v, req.Exact(), a.Ino, &volume.SetAttr{Ino: a.Ino, Attr: set})
+	return commitAt(ctx, v, req.Exact(), a.Ino, &volume.SetAttr{Ino: a.Ino, Attr: set})
 }

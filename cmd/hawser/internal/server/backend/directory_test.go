@@ -40,7 +40,7 @@ func TestRenameAfterTheLookup(t *testing.T) {
 	wantError(t, v.Commit(ctx, volume.Rename{FromDir: cluster.RootIno, FromName: "tree", ToDir: cluster.RootIno, ToName: "outside"}), "")
 
 	chown := volume.SetAttr{Ino: a.Ino, Attr: cluster.SetAttr{Mask: cluster.SetUID, UID: 7}}
-	wantError(t, commitAt(ctx, n, v, name, a.Ino, chown), "was moved or removed")
+	wantError(t, commitAt(ctx, v, name, a.Ino, chown), "was moved or removed")
 	_, _, err = source()
 	wantError(t, err, "was moved or removed")
 	if now, _ := v.View().Inode(a.Ino); now.UID != 0 {

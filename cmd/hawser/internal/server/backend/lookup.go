@@ -48,9 +48,9 @@ func Lookup(ctx context.Context, m *member.Node, name string) (*member.Volume, c
 
 // commitAt commits a command about the directory dir, which was at the path name. It fails with ESTALE if
 // the directory has left that path since, so that a token cannot follow it out of its tree.
-func commitAt(ctx context.Context, m *member.Node, v *member.Volume, name string, dir cluster.Ino, c fsm.Body) error {
+func commitAt(ctx context.Context, v *member.Volume, name string, dir cluster.Ino, c fsm.Body) error {
 	_, rest := splitVolume(name)
-	if len(rest) >= volume.MaxRemovalPath || m.Level() < volume.FeatureAtPath.Level { // no token of a tree gets here
+	if len(rest) >= volume.MaxRemovalPath { // no token of a tree gets here
 		return v.Commit(ctx, c)
 	}
 	err := v.Commit(ctx, volume.AtPath{Path: "/" + rest, Dir: dir, Command: c})

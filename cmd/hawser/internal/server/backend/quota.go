@@ -158,7 +158,7 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 	case req.Kind.IsDefault():
 		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
 	default:
-		err = commitAt(ctx, svc.member, ref.volume, ref.path, ref.dir, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
+		err = commitAt(ctx, ref.volume, ref.path, ref.dir, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
 	}
 	if err != nil {
 		return api.Quota{}, err
@@ -181,7 +181,7 @@ func (svc *quotaService) RemoveQuota(ctx context.Context, req api.QuotaRequest) 
 	case req.Kind.IsDefault():
 		return ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind})
 	}
-	return commitAt(ctx, svc.member, ref.volume, ref.path, ref.dir, volume.RemoveQuota{Target: ref.target})
+	return commitAt(ctx, ref.volume, ref.path, ref.dir, volume.RemoveQuota{Target: ref.target})
 }
 
 // Quotas lists the quotas at and below a path, ordered by path.

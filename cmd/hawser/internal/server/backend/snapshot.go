@@ -155,9 +155,6 @@ func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleReq
 		current.Snapshots = append(current.Snapshots, describeSnapshot(s))
 	}
 	next := req.Apply(current.Schedule)
-	if err := volume.FeatureMonthly.Check(svc.member.Level()); err != nil && next.Monthly > 0 {
-		return old, err
-	}
 	if req.AtLeast {
 		next = current.RaisedTo(next)
 		if next == current.Schedule && include == inner.InSnapshots(v.View()) {

@@ -74,7 +74,7 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	if keep > 0 { // a Due of 0 has come whatever the clock says
 		c.Due = now + cluster.Time(keep)
 	}
-	if err := commitAt(ctx, svc.member, v, path.Dir(name), c.Dir, c); err != nil {
+	if err := commitAt(ctx, v, path.Dir(name), c.Dir, c); err != nil {
 		return api.Removal{}, explainRemoval(v, &c, busy, nil, err)
 	}
 	r, ok := v.View().Removal(c.Ino)
@@ -305,7 +305,7 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 	if err := v.Commit(ctx, volume.RestartAges{Inos: []cluster.Ino{r.Ino}}); err != nil {
 		return api.Removal{}, err
 	}
-	switch err = commitAt(ctx, svc.member, v, path.Dir(name), c.Dir, c); {
+	switch err = commitAt(ctx, v, path.Dir(name), c.Dir, c); {
 	case errors.Is(err, cluster.ENOENT) && inodeAt(v.View(), r.Path) == r.Ino: // the command was repeated
 		err = nil
 	case errors.Is(err, cluster.ENOENT), errors.Is(err, cluster.ECONFLICT):

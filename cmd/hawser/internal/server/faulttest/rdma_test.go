@@ -7,11 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/problem"
-	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
 
 // awaitAddressesOn waits until only the given machines hold floating addresses.
@@ -90,32 +88,4 @@ func TestAddressesFollowRDMA(t *testing.T) {
 			return ""
 		})
 	})
-}
-
-// TestUpgradeKeepsRDMAClients finishes an upgrade. The rules must keep admitting RDMA clients if any node
-// serves them, and must refuse them otherwise. A later rule needs the option.
-func TestUpgradeKeepsRDMAClients(t *testing.T) {
-	for want, listen := range map[string][]string{"192.0.2.7(rw,rdma)": {"0.0.0.0:20049"}, "192.0.2.7(rw)": nil} {
-		scenario(t, want, testtier.Seed(t), func(c *testCluster) {
-			c.level = cluster.Level10
-			c.tune = func(cfg *conf.Config) { cfg.Listen.RDMA = listen }
-			founder := c.found(3)
-			admin, store := founder.node.Backend(), founder.node.Member().Exports()
-			add := func(path string) {
-				list := []api.Export{{Path: path, Clients: []string{"192.0.2.7(rw)"}}}
-				c.must(errOf(admin.ChangeExports(c.ctx(), api.ExportRequest{Action: api.ExportAdd, Exports: list})))
-			}
-			add("/main")
-			if !store.Table().TrustsRDMA {
-				c.fail("RDMA clients are refused before the upgrade is finished")
-			}
-			c.retry("upgrade finish", func() error { return errOf(admin.FinishUpgrade(c.ctx())) })
-			add("/") // reloads the table
-			e, _ := store.Table().Find("/main")
-			if got := e.Rules[0].String(); got != want || store.Table().TrustsRDMA {
-				c.fail("the rule is %s, and TrustsRDMA is %v", got, store.Table().TrustsRDMA)
-			}
-			c.serve(founder)
-		})
-	}
 }

@@ -146,7 +146,7 @@ func (p *Process) execute(ctx context.Context, from cluster.NodeID, q request) (
 	defer context.AfterFunc(p.ctx, cancel)()
 
 	var err error
-	reply := api.Process{Node: self, ID: p.id, Version: p.cfg.Version, Level: p.cfg.Member.Level()}
+	reply := api.Process{Node: self, ID: p.id, Version: p.cfg.Version}
 	switch q.Action {
 	case inspect:
 		reply.Problems = p.cfg.Problems()

@@ -27,8 +27,7 @@ func (n *Node) startAccessLog() {
 	}
 	x := &parentIndexer{member: n.member, wake: wait.NewSignal()}
 	n.accessLog = accesslog.Open(accesslog.Config{
-		Shares: func() bool { return n.member.Level() >= cluster.Level11 }, // release 0.7 would not search those files
-		Node:   n.member.Self(), Dir: n.conf.AuditDirectory(), Size: int64(n.conf.Audit.Size), Spare: n.conf.Node.Data,
+		Node: n.member.Self(), Dir: n.conf.AuditDirectory(), Size: int64(n.conf.Audit.Size), Spare: n.conf.Node.Data,
 		Names: pathfind.NewNamer(replica, x.want), Logger: n.log,
 		FileAt: func(path string) cluster.Ino { return backend.FileAt(n.member, path) },
 	})

@@ -209,7 +209,7 @@ func TestMigration(t *testing.T) {
 	x.nodes[2].stop()
 	eventually(t, "health names the migration", func() bool {
 		st, _ := n.Status(t.Context())
-		return st.Problems().Has(problem.JobFailing) && strings.Contains(fmt.Sprint(st.Problems()), "waits for node n3")
+		return st.Cluster.Details.Has(problem.JobFailing) && strings.Contains(fmt.Sprint(st.Cluster.Details), "waits for node n3")
 	})
 	x.nodes[2] = start(t, x.confs[2])
 	if m, err := n.CancelMigration(within(t), api.MigrationRef{FilePath: local.FilePath}); m.State != api.MigrationCancelled {

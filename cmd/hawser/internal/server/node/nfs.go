@@ -36,7 +36,7 @@ func (n *Node) startFrontEnd(ctx context.Context) (*failover.FrontEnd, error) {
 			ClientLease: n.conf.NFS.Lease, NoSealLeaseReads: !n.conf.Raft.ReadLeases,
 		},
 		Watchdog: func(held []netip.Prefix) {
-			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary(), RDMA: n.usesRDMA()})
+			n.beside.Instruct(watchdog.Orders{Addresses: held, Obituary: n.member.Obituary(), RDMA: usesRDMA(n.conf)})
 		},
 		Probe: n.host.ProbeClient, Notify: n.host.NotifyClient, LostLocks: n.lostLocks, Hook: n.hook, Faults: &n.faults, Logger: n.log,
 	})

@@ -415,7 +415,7 @@ func (n *Node) run(ctx context.Context) (flushed error) {
 	if !n.role("nfs") {
 		return nil
 	}
-	if n.usesRDMA() {
+	if usesRDMA(n.conf) {
 		n.wg.Go(n.watchRDMA)
 	}
 	for ctx.Err() == nil {

@@ -22,6 +22,12 @@ func RaiseOldLevel(ctx context.Context, c conf.Config, log *slog.Logger, listeni
 	if tooOld == nil {
 		return nil
 	}
+	cfg.RDMA = func() member.RDMAState {
+		if usesRDMA(c) {
+			return member.RDMAFailing // it serves nothing yet
+		}
+		return ""
+	}
 	lock, err := disk.LockDir(c.Node.Data)
 	if err != nil {
 		return err

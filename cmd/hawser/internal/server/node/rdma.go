@@ -1,9 +1,11 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/conf"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -19,12 +21,14 @@ func (n *Node) watchRDMA() {
 	}
 }
 
-func (n *Node) usesRDMA() bool { return n.role("nfs") && len(n.conf.Listen.RDMA) > 0 }
+func usesRDMA(c conf.Config) bool {
+	return slices.Contains(c.Node.Roles, "nfs") && len(c.Listen.RDMA) > 0
+}
 
 // rdmaState implements member.Config.RDMA.
 func (n *Node) rdmaState() member.RDMAState {
 	switch {
-	case !n.usesRDMA():
+	case !usesRDMA(n.conf):
 		return ""
 	case n.rdmaFailing.Load():
 		return member.RDMAFailing

@@ -274,22 +274,18 @@ func (f *files) close() {
 // shares is the output that keeps a busy user from pushing out the records of others.
 type shares struct {
 	common, busy *files
-	enabled      func() bool
 	used         map[string]int64 // bytes, by the text of the user id
 	since        time.Time
 }
 
 func newShares(c Config) *shares {
-	s := &shares{common: newFiles(c), busy: newFiles(c), enabled: c.Shares}
+	s := &shares{common: newFiles(c), busy: newFiles(c)}
 	s.busy.prefix += "busy+"
 	s.common.busy, s.busy.common = s.busy, s.common
 	return s
 }
 
 func (s *shares) write(lines []byte) (n int, err error) {
-	if !s.enabled() {
-		return s.common.write(lines)
-	}
 	if time.Since(s.since) >= sharePeriod || len(s.used) > maxUsers {
 		s.used, s.since = map[string]int64{}, time.Now()
 	}

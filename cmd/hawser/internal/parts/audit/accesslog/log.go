@@ -28,8 +28,6 @@ type Config struct {
 	Logger *slog.Logger
 	// FileAt returns the inode at a path of the form /VOLUME/REST in this node's replica, or 0 for a directory or a missing file.
 	FileAt func(path string) cluster.Ino
-	// Shares reports whether the records of busy users may have files of their own.
-	Shares func() bool
 }
 
 // A Log is a fileaudit.Recorder. It uses no disk and no timer until it gets a record.

@@ -393,7 +393,6 @@ func TestBusyUser(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := Open(Config{
 			Node: "n1", Dir: filepath.Join(dir, "audit"), Size: size, Spare: dir, Names: givenNames{}, Logger: slog.New(slog.DiscardHandler),
-			Shares: func() bool { return true },
 		})
 		defer l.Close()
 		r := rig{Log: l, t: t}

@@ -11,7 +11,7 @@ import (
 // TestSettingsOfLastRelease gives each setting of the last release its default of that release: in
 // the file, in the environment and with --set. None may stop a server that is upgraded.
 func TestSettingsOfLastRelease(t *testing.T) {
-	const file = "testdata/defaults-0.7.yaml"
+	const file = "testdata/defaults-0.8.yaml"
 	if _, err := Load(file); err != nil {
 		t.Error(err)
 	}

@@ -10,7 +10,7 @@ import (
 
 // released has the digest of each directory of testdata that belongs to a release.
 var released = map[string]string{
-	"api":        "cff9b4bd52db87789a7cf8651f857a20c633117c1d7686dc2fab62f226514344",
+	"api":        "1c671717fe7523df03e932a85604e17438df1ea474be5a813caeb8e909b56bc9",
 	"golden/v1":  "edb9df3ccb316dfacacb26c6927844779119ba18be5fb519bc0f2513cd9039a3",
 	"golden/v2":  "6ac903fc1209b85b64bcfb5f02b9a32700ace06e4630bb39c35893175f6be2d9",
 	"golden/v3":  "73a0b356c16f1a3273274acd3636555f4f851e4e13e70b032d891928564cd9c2",

@@ -1,4 +1,4 @@
-# The output of `hawser config defaults` in release 0.7, without its comments.
+# The output of `hawser config defaults` in release 0.8, without its comments, and cache.dirty, which that release accepts.
 node:
   name: ""
   rack: ""

@@ -95,11 +95,11 @@ gate-side:
 test-race: export GORACE ?= atexit_sleep_ms=0 clear_shadow_mmap_threshold=8388608
 test-race: export HAWSER_TIER = gate
 test-race:
-	@$(RACETEST) $(OVERLAPPED) $(call racePart,6,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
-	@$(RACETEST) -timeout 30m -skip '$(NORACE)' $(call racePart,$(words $(NORACE_IN)),$(NORACE_IN))
+	@$(RACETEST) $(OVERLAPPED) $(call raced,$(call slowestFirst,$(filter-out $(shell $(GO) list $(NORACE_IN)),$(CONCURRENT))))
+	@$(RACETEST) -timeout 30m -skip '$(NORACE)' $(call raced,$(NORACE_IN))
 
-# If RACE_PART is a number, it chooses one in $1 of the packages $2.
-racePart = $(if $(RACE_PART),$(shell printf '%s\n' $2 | awk 'NR % $1 == $(RACE_PART) % $1'),$2)
+# raced returns those of the packages $1 that RACE_ONLY lists, or all of them without that list.
+raced = $(if $(RACE_ONLY),$(filter $(addprefix $(MODULE)/,$(RACE_ONLY)) $(addprefix ./,$(RACE_ONLY)),$1),$1)
 
 ## test-kubernetes: run csi-sanity, and the Helm chart, the CSI driver and its sidecars under real kubelets; needs root and micromamba
 ## test-tls: mount with RPC-with-TLS, with the kernel and the tlshd of Debian 13; needs root

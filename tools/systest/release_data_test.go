@@ -47,38 +47,46 @@ type storedCluster struct {
 	backups  [2]string
 }
 
-// TestDataOfReleases writes data with the program of each release, kills all nodes, and opens that
-// data with this program. The wide tier takes the oldest and the newest release.
+// TestDataOfReleases opens the data of each release but the oldest. The wide tier takes only the newest.
 func TestDataOfReleases(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	for _, r := range testtier.Pick([]release{releases[0], previousRelease}, releases) {
-		t.Run(r.name, func(t *testing.T) {
-			c := startStoredCluster(t, r)
-			c.store()
-			c.killAll(1, 2, 3)
-			for i := 1; i <= 3; i++ {
-				c.relink(i, hawser)
-			}
-			c.must(1, "check", "--offline")
-
-			t.Log("two of three nodes suffice to open the data")
-			c.startTogether(1, 2)
-			c.wantVolumes(2)
-			c.start(3)
-			c.awaitOpened()
-			c.wantVolumes(3)
-			c.wantSnapshotAndBackups("opened")
-
-			c.must(1, "upgrade", "finish")
-			c.wantFeatureLevel(3, newestLevel)
-			c.changeAndBackUp()
-			c.wantVolumes(1)
-			c.wantSnapshotAndBackups("finished")
-			t.Log(c.must(1, "check", "--data"))
-			c.wantNoRebuilds()
-		})
+	for _, r := range testtier.Pick([]release{previousRelease}, releases[1:]) {
+		t.Run(r.name, func(t *testing.T) { openDataOf(t, r) })
 	}
+}
+
+// TestDataOfOldestRelease has a shard of its own, because that release needs other libraries, which take minutes to compile.
+func TestDataOfOldestRelease(t *testing.T) {
+	testtier.FullOnly(t)
+	openDataOf(t, releases[0])
+}
+
+// openDataOf writes data with the program of a release, kills all nodes, and opens that data with this program.
+func openDataOf(t *testing.T, r release) {
+	c := startStoredCluster(t, r)
+	c.store()
+	c.killAll(1, 2, 3)
+	for i := 1; i <= 3; i++ {
+		c.relink(i, hawser)
+	}
+	c.must(1, "check", "--offline")
+
+	t.Log("two of three nodes suffice to open the data")
+	c.startTogether(1, 2)
+	c.wantVolumes(2)
+	c.start(3)
+	c.awaitOpened()
+	c.wantVolumes(3)
+	c.wantSnapshotAndBackups("opened")
+
+	c.must(1, "upgrade", "finish")
+	c.wantFeatureLevel(3, newestLevel)
+	c.changeAndBackUp()
+	c.wantVolumes(1)
+	c.wantSnapshotAndBackups("finished")
+	t.Log(c.must(1, "check", "--data"))
+	c.wantNoRebuilds()
 }
 
 // TestLoneRestartInOldCluster starts this program on one node of a running cluster that is two releases

@@ -3,21 +3,29 @@
 
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
-REALTIME_SHARDS  := units gogit race kubernetes tls systemd newest slurm
+REALTIME_SHARDS  := units gogit oldest race kubernetes tls systemd newest slurm
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 # The slice and the turn of the wide tier are fixed, so that a commit cannot make CI run cases that its author has not run.
 SLICE ?= ci
-SLICE_NUMBER = $(firstword $(shell cksum <<<'$(SLICE)'))
 
-# These shards test Hawser on other platforms, which few changes affect. The wide tier runs one turn of them.
+# These shards test Hawser on other platforms, or with old data, which few changes affect. TURN adds a group of them to the wide tier.
 TURN0 := kubernetes
 TURN1 := rdma tls
-TURN2 := systemd package
-TURN  ?= 2
+TURN2 := systemd package gogit oldest
+TURN  ?= none
 # The last turn has no shard. Its time goes to the two longest system tests.
 WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
-WIDE_SHARDS = $(filter-out newest slurm mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(TURN$(TURN))
+
+# The wide tier also runs each shard of TURN2 whose inputs differ from those in this commit, on which all four have passed.
+TURN2_PASSED   := 037e7c4a
+package_INPUTS := go.mod tools/dist conf/hawser.service cmd/hawser/VERSION cmd/hawser/internal/gen/manual
+systemd_INPUTS := $(package_INPUTS) README.md tools/systemdtest
+gogit_INPUTS   := go.mod nfsd/client/billyfs cmd/hawser/internal/server/node/billyfs_test.go
+oldest_INPUTS  := go.mod testdata/golden cluster/level.go '*/old*.go' 'cluster/fsm/*/replay*.go' 'tools/systest/release*_test.go'
+CHANGED_SHARDS  = $(foreach s,$(TURN2),$(shell git diff --quiet $(TURN2_PASSED) -- $($s_INPUTS) 2>/dev/null || echo $s))
+
+WIDE_SHARDS = $(filter-out newest slurm mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(sort $(TURN$(TURN)) $(CHANGED_SHARDS))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
 # The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
@@ -33,10 +41,12 @@ chosen = $(foreach s,$1,$(filter $s $s-%,$(TO_RUN)))
 needed = $(foreach s,$(SHARDS),$($(firstword $(subst -, ,$s))_$1))
 
 RESULTS := $(BIN)/results
-# The full tier keeps its results apart, and does not repeat a shard that has passed on the same tree.
-SHARD_RESULTS = $(RESULTS)$(if $(IS_FULL),/full)
+# The full tier does not repeat a shard that has passed on the same tree. Its results lie outside the
+# checkout, so that another clone of the commit continues the run.
+FULL_RESULTS ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/hawser/full
+SHARD_RESULTS = $(if $(IS_FULL),$(FULL_RESULTS),$(RESULTS))
 
-## test-wide: CI's second stage: the tests beyond the gate in a short form, with one fixed slice of each matrix and one turn of the platforms; SLICE=TEXT and TURN=0 to 3 choose others; needs root and micromamba
+## test-wide: CI's second stage: the tests beyond the gate in a short form, with one fixed slice of each matrix; SLICE=TEXT chooses another, and TURN=0 to 3 adds platforms or long tests; needs root and micromamba
 ## test-full: every test with its whole matrices and long runs; omits the shards that have passed on this tree, unless RESUME=no; for both, SHARDS="NAME ..." selects shards
 test-wide: export HAWSER_TIER = wide
 test-wide: export HAWSER_SLICE = $(SLICE)
@@ -73,7 +83,7 @@ beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1
 system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
 system_PROGRAMS    = minio weed $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),helm kube-apiserver etcd unpacked/directory unpacked/udev python/packages.txt)
 FULL_ONLY   = ^TestRecipe|^TestUpgradeOfFullCluster|^TestLoneRestartInOldCluster|^TestChart$$|^TestActiveDirectory$$|^TestQualify$$
-SYSTEM_SKIP = ^TestAgainst$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|$(FULL_ONLY))
+SYSTEM_SKIP = ^TestAgainst|^TestDataOfOldestRelease$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|$(FULL_ONLY))
 shard-system $(system_PARTS:%=shard-%):
 	@$(SHARD_TEST) $(call byLetter,system) -parallel 4 -skip '$(SYSTEM_SKIP)' ./tools/systest
 
@@ -95,8 +105,13 @@ GOGIT_USERS := ./cmd/hawser/internal/server/node ./nfsd/client/billyfs
 shard-gogit:
 	@$(SHARD_TEST) -tags mutation,gogit -run '^(TestGit|Example_git)' $(GOGIT_USERS)
 
-# The wide tier races only a part of the packages.
-shard-race: export RACE_PART = $(if $(filter wide,$(HAWSER_TIER)),$(SLICE_NUMBER))
+shard-oldest:
+	@$(SHARD_TEST) -run '^TestDataOfOldestRelease$$' ./tools/systest
+
+# The wide tier races only the packages through which every NFS call, commit and blob passes.
+RACE_CORE := cluster/fsm cluster/group cluster/peer datastore/blob datastore/segment nfsd/nfs4 nfsd/oncrpc nfsd/state vfs vfs/blobcache vfs/writer \
+	$(addprefix internal/,cacheindex ioqueue lanes lockwait readlease recycle runner runqueue)
+shard-race: export RACE_ONLY = $(if $(IS_WIDE),$(RACE_CORE))
 shard-race:
 	@$(SHARD) $(MAKE_AGAIN) test-race
 

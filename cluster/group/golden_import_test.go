@@ -10,6 +10,7 @@ import (
 
 func init() {
 	goldenStates = append(goldenStates, goldenState{"v5/import", volume.New, importCommands, describeImport})
+	goldenStates = append(goldenStates, goldenState{"v12/import-deletions", volume.New, importDeletionCommands, describeImport})
 }
 
 const goldenImportRoot cluster.Ino = 13
@@ -27,6 +28,19 @@ func importCommands() [][]byte {
 	c.Number, c.Objects[0].ETag, c.Objects = 2, "d", c.Objects[:3]
 	l.add(c)
 	l.add(volume.PruneImport{ImportPass: c.ImportPass, Paths: []string{"gone/empty", "gone", "same"}})
+	return l.commands
+}
+
+// importDeletionCommands refreshes that tree again, and moves the entries that are gone into a bin.
+func importDeletionCommands() [][]byte {
+	l := &goldenLog{commands: importCommands()}
+	l.seq = uint64(len(l.commands) - len(volumeCommandsV2()))
+	job := volume.Job{JobKey: goldenDeleter}
+	job.ID = l.add(volume.PutJob{Job: job})
+	l.add(volume.DeleteEntries{
+		Fence: job.SpecFence(), Cause: volume.CauseImport, Root: goldenImportRoot, Path: "/imported", Batch: 3, Trash: 1000,
+		Entries: []volume.DoomedEntry{{Path: "same", Ino: goldenImportRoot + 2}, {Path: "dir", Ino: goldenImportRoot + 3}}, SparesSeals: true, FreesQuota: true,
+	})
 	return l.commands
 }
 

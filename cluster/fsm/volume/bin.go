@@ -55,17 +55,17 @@ func appendOrigins(dst []byte, r fsm.Reader, dir cluster.Ino) []byte {
 }
 
 // moveToBin moves the entry name of dir to its path in the job's bin. An empty directory of a
-// migration is removed instead, and leaves its stand-in.
+// migration or an import is removed instead, and leaves its stand-in.
 func (d *deleter) moveToBin(e *DoomedEntry, dir cluster.Ino, name string, size Usage) cluster.Errno {
 	tx := d.tx
-	n, _ := loadInode(tx, e.Ino)
+	n := d.load(e.Ino)
 	names := strings.Split(e.Path, "/")
 	origins := make([]cluster.Ino, len(names)) // the directory that holds each name
 	for i, ino := len(names)-1, dir; i >= 0; i-- {
 		origin, _ := loadInode(tx, ino)
 		origins[i], ino = ino, origin.Parent
 	}
-	emptied := n.Type == cluster.TypeDirectory && d.Cause == CauseMigration
+	emptied := n.Type == cluster.TypeDirectory && (d.Cause == CauseMigration || d.Cause == CauseImport)
 	if emptied {
 		names, origins = append(names, ""), append(origins, n.Ino)
 	}
@@ -77,7 +77,7 @@ func (d *deleter) moveToBin(e *DoomedEntry, dir cluster.Ino, name string, size U
 	if errno != cluster.OK {
 		return errno
 	}
-	from, _ := loadInode(tx, dir)
+	from := d.load(dir)
 	if emptied {
 		copyXattrs(tx, &n, &to)
 		return discardName(tx, &from, name, &n)

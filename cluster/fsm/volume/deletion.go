@@ -24,18 +24,23 @@ const (
 	CauseMigration DeletionCause = iota + 1
 	CausePurge
 	CauseLifecycle
+	CauseImport
+	lastCause = CauseImport
 )
 
-// DeletionCauses lists every cause.
-var DeletionCauses = [...]DeletionCause{CauseMigration, CausePurge, CauseLifecycle}
+// FeatureImportDeletions covers CauseImport.
+var FeatureImportDeletions = fsm.Feature{Name: "the trash and the record of an import's deletions", Level: cluster.Level12}
 
-func (c DeletionCause) valid() bool { return c >= CauseMigration && c <= CauseLifecycle }
+// DeletionCauses lists every cause.
+var DeletionCauses = [...]DeletionCause{CauseMigration, CausePurge, CauseLifecycle, CauseImport}
+
+func (c DeletionCause) valid() bool { return c >= CauseMigration && c <= lastCause }
 
 // A DoomedEntry is a name that a job has decided to delete.
 type DoomedEntry struct {
 	Path string // below the job's tree, as "a/b"
 	Ino  cluster.Ino
-	// Dir is the directory that must hold the name. For a migration or a purge rule, 0 means any.
+	// Dir is the directory that must hold the name. Except for a lifecycle rule, 0 means any.
 	Dir cluster.Ino
 	// Fingerprint, if not 0, lets View.WasDeleted recognize the entry.
 	Fingerprint uint64
@@ -62,6 +67,8 @@ type DeletionTerms struct {
 //   - For a purge rule, Root is at Path, and the entry is a regular file that is at its path, has a
 //     LastUse before Before, and is not Pinned. A file that has been sealed stays, because its reads were
 //     not recorded then. The command sets its access time instead, so that its age begins again.
+//   - For an import, Batch is the number of its ImportPass, and the conditions are those of PruneImport.
+//     The tree may be in SealRefreshing.
 //   - For a lifecycle rule, the entry is a detached unit in its Dir. Without Trash it is only
 //     recorded, and ReclaimUnit removes it. With Trash, the command fails with ENOTEMPTY if the
 //     unit has a writer or was written after Before.
@@ -144,15 +151,13 @@ func (v View) InodeBelow(dir cluster.Ino, below string) cluster.Ino {
 func (d *deleter) deleteName(e *DoomedEntry) cluster.Errno {
 	tx, v := d.tx, View{Reader: d.tx}
 	parent, name := path.Split(e.Path)
-	dir, _ := loadInode(tx, v.InodeBelow(d.Root, parent))
+	dir := d.load(v.InodeBelow(d.Root, parent))
 	n := childInode(tx, dir.Ino, name)
+	n.pruning = dir.pruning
 	if n.Ino == 0 || n.Ino != e.Ino || e.Dir != 0 && e.Dir != dir.Ino || v.Removed(&dir.Attr) {
 		return cluster.OK
 	}
-	if d.SparesSeals && v.InSealedTree(dir.Ino) {
-		return cluster.OK
-	}
-	if d.Cause == CausePurge && !preparePurge(tx, &dir, &n, d.Before) || d.Cause == CauseMigration && !d.mayPrune(&dir, &n) {
+	if !d.mayDelete(&dir, &n, e.Path) {
 		return cluster.OK
 	}
 	size := Usage{}.WithName(&n.Attr)
@@ -161,6 +166,28 @@ func (d *deleter) deleteName(e *DoomedEntry) cluster.Errno {
 		return d.moveToBin(e, dir.Ino, name, size)
 	}
 	return discardName(tx, &dir, name, &n)
+}
+
+// load returns an inode that the command may change, or one with Ino 0.
+func (d *deleter) load(ino cluster.Ino) inode {
+	n, _ := loadInode(d.tx, ino)
+	n.pruning = d.Cause == CauseImport
+	return n
+}
+
+// mayDelete reports whether n, which is an entry of dir and at a path below Root, meets the conditions of the cause.
+func (d *deleter) mayDelete(dir, n *inode, below string) bool {
+	v := View{Reader: d.tx}
+	switch {
+	case d.Cause == CauseImport:
+		pass := ImportPass{Root: d.Root, Number: d.Batch}
+		return !v.ContainsJunction(n.Ino) && pass.mayPrune(d.tx, n, below)
+	case d.SparesSeals && v.InSealedTree(dir.Ino):
+		return false
+	case d.Cause == CausePurge:
+		return preparePurge(d.tx, dir, n, d.Before)
+	}
+	return d.mayPrune(dir, n)
 }
 
 // mayPrune reports whether a migration may delete n, which is an entry of dir.

@@ -61,7 +61,7 @@ func TestDeleteEntriesRefusals(t *testing.T) {
 		{"another spec", func(c *DeleteEntries) { c.Fence.Digest++ }, cluster.ECONFLICT},
 		{"an old version", func(c *DeleteEntries) { c.Version = e.job.ID }, cluster.ECONFLICT},
 		{"no cause", func(c *DeleteEntries) { c.Cause = 0 }, cluster.EINVAL},
-		{"an unknown cause", func(c *DeleteEntries) { c.Cause = CauseLifecycle + 1 }, cluster.EINVAL},
+		{"an unknown cause", func(c *DeleteEntries) { c.Cause = lastCause + 1 }, cluster.EINVAL},
 		{"a negative time in the trash", func(c *DeleteEntries) { c.Trash = -1 }, cluster.EINVAL},
 		{"two units", func(c *DeleteEntries) { c.Cause, c.Entries = CauseLifecycle, slices.Repeat(c.Entries, 2) }, cluster.EINVAL},
 		{"an empty name", func(c *DeleteEntries) { c.Entries[0].Path = "sub//file" }, cluster.EINVAL},

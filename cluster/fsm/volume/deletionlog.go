@@ -133,8 +133,8 @@ func (v View) Deletions(cause DeletionCause, from uint64, limit int) (page []Del
 
 // checkDeletions verifies the records under prefixDeletion, and that each queue has no gap.
 func (c *checker) checkDeletions() {
-	var firsts, nexts [CauseLifecycle + 1]uint64
-	var begun [CauseLifecycle + 1]bool
+	var firsts, nexts [lastCause + 1]uint64
+	var begun [lastCause + 1]bool
 	c.each(prefixDeletion, func(key, val []byte) {
 		d := codec.NewDec(key[1:])
 		kind, number := d.Uint8(), d.Uint64()

@@ -61,6 +61,7 @@ const (
 
 // PruneImport removes the Paths that an earlier pass imported and this one did not. It
 // keeps files that a client has written or moved, and directories that are not empty.
+// With FeatureImportDeletions, DeleteEntries does that instead, and this command only tests a fence.
 type PruneImport struct {
 	ImportPass
 	Paths []string
@@ -114,6 +115,12 @@ func (p *ImportPass) loadRoot(tx *fsm.Tx) (inode, cluster.Errno) {
 	return root, cluster.OK
 }
 
+// mayPrune reports whether n is at a path that an earlier pass imported and this one did not, and
+// holds nothing of a client's.
+func (p *ImportPass) mayPrune(tx *fsm.Tx, n *inode, name string) bool {
+	return p.owns(n, name) && n.imported.pass < p.Number && n.Entries == 0 && !awaitWriters(tx, n.Ino)
+}
+
 func applyImportObjects(tx *fsm.Tx, _ *fsm.Envelope, c *ImportObjects, dst []byte) ([]byte, cluster.Errno) {
 	root, errno := c.loadRoot(tx)
 	if errno != cluster.OK {
@@ -140,7 +147,7 @@ func applyPruneImport(tx *fsm.Tx, env *fsm.Envelope, c *PruneImport, dst []byte)
 		for part := range strings.SplitSeq(name, "/") {
 			dir, n = n.Ino, childInode(tx, n.Ino, part)
 		}
-		if !c.owns(&n, name) || n.imported.pass >= c.Number || n.Entries > 0 || awaitWriters(tx, n.Ino) {
+		if !c.mayPrune(tx, &n, name) {
 			continue
 		}
 		if _, errno := applyRemove(tx, env, &Remove{Dir: dir, Name: path.Base(name)}, nil); errno != cluster.OK {

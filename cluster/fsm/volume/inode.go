@@ -34,6 +34,7 @@ type inode struct {
 	arrived    cluster.Time // see arrival.go
 
 	overQuota bool // the current command may exceed hard limits; not stored
+	pruning   bool // the current command deletes for an import, which a seal in SealRefreshing allows; not stored
 }
 
 // scratch holds reusable buffers for a record's key and value.

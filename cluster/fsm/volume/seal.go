@@ -118,7 +118,7 @@ func (n *inode) checkSeal(tx *fsm.Tx) {
 	case !state.Active():
 		n.Seal = 0
 	case tx.Kind() == KindFreeRemoval: // a hard link outside the sealed tree goes
-	case state == SealRefreshing && importsObjects(tx.Kind()):
+	case state == SealRefreshing && (importsObjects(tx.Kind()) || n.pruning):
 	case state >= Sealed || n.Type != cluster.TypeRegular || !changesData(tx.Kind()):
 		tx.Refuse(cluster.EROFS)
 	}

@@ -1,6 +1,8 @@
 package api
 
 import (
+	"time"
+
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 )
 
@@ -11,6 +13,10 @@ type ImportRequest struct {
 	Copy    bool `json:"copy,omitempty"`
 	Verify  bool `json:"verify,omitempty"`
 	Refresh bool `json:"refresh,omitempty"`
+	// Trash is how long the deletions of a refresh can be undone. The default is volumes.keep_removed.
+	Trash *time.Duration `json:"trash_ns,omitempty"`
+	// Brake is the percentage of the files that a refresh may delete without confirmation, or 0 for the default.
+	Brake int64 `json:"brake_percent,omitempty"`
 }
 
 // A CancelImportRequest stops the import into a directory.
@@ -31,4 +37,6 @@ type Import struct {
 	importer.Counts
 	Error    string `json:"last_error,omitempty"`
 	Failures uint32 `json:"failures,omitempty"` // attempts since the last progress
+	// Waiting is the number of files whose deletion waits for confirmation.
+	Waiting uint64 `json:"waiting_deletions,omitempty"`
 }

@@ -35,10 +35,13 @@ func datasetImport() *cobra.Command {
 	cmd.Flags().BoolVar(&req.Copy, "copy", false, "verify the data and store it in the cluster, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Verify, "verify", false, "check each object against its ETag and record checksums for later reads, now and at each refresh")
 	cmd.Flags().BoolVar(&req.Refresh, "refresh", false, "update an earlier import: add, replace and remove files to match the bucket")
+	trash := cmd.Flags().Duration("trash", 0, "how long hawser rm undo can restore the copied files that a refresh deletes; 0 frees them at once (default: volumes.keep_removed)")
+	cmd.Flags().Int64Var(&req.Brake, "brake", 0, "wait for confirmation before a refresh deletes more than this `percent` of the files; 100 never waits (default 50)")
 	noWait := cmd.Flags().Bool("no-wait", false, "return at once; see the progress with hawser dataset status")
 	allowIncomplete := cmd.Flags().Bool("allow-incomplete", false, "succeed although objects are skipped, or are in an archive class")
 	return withJSON(action(cmd, time.Minute, func(ctx context.Context, c *call) error {
 		req.Source, req.FilePath = c.args[0], api.NewFilePath(c.args[1])
+		req.Trash = ifChanged(cmd, "trash", *trash)
 		d, err := c.BeginImport(ctx, req)
 		if err == nil && !*noWait {
 			d, err = awaitImport(c, d)
@@ -82,7 +85,7 @@ func datasetCancel() *cobra.Command {
 	})
 }
 
-// awaitImport shows progress until the import has ended or keeps failing.
+// awaitImport shows progress until the import has ended, waits for confirmation or keeps failing.
 func awaitImport(c *call, d api.Dataset) (api.Dataset, error) {
 	var failure error
 	pending := func() bool {
@@ -91,6 +94,9 @@ func awaitImport(c *call, d api.Dataset) (api.Dataset, error) {
 			failure = errors.New("the import was cancelled")
 		case x.Phase == importer.Done:
 			return false
+		case x.Waiting > 0:
+			failure = fmt.Errorf("the refresh would delete %d files whose objects are gone: check the bucket, "+
+				"then run `hawser deletions confirm %s` or `hawser dataset cancel`", x.Waiting, bytename.Path(c.args[1]))
 		case x.Failures >= maxImportFailures:
 			failure = fmt.Errorf("%s\nThe cluster keeps retrying; `hawser dataset cancel` stops that", x.Error)
 		}
@@ -153,6 +159,9 @@ func importLine(x *api.Import) string {
 		line += ", copied: " + humanize.IBytes(x.Copied)
 	}
 	line += fmt.Sprintf(", skipped: %d)", x.Skipped)
+	if x.Waiting > 0 {
+		line += fmt.Sprintf("; waits for confirmation to delete %d files", x.Waiting)
+	}
 	if x.Error != "" {
 		line += "; will retry after: " + x.Error
 	}

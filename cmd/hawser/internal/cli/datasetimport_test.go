@@ -2,11 +2,13 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // A finishedImport is a server whose import has ended with the given counts.
@@ -40,4 +42,34 @@ func TestIncompleteImportFails(t *testing.T) {
 			t.Errorf("%+v: the object is not named in %q", x, out)
 		}
 	}
+}
+
+// TestRefreshHasTheSafetyNet follows the deletions of a refresh through the brake, the log and the trash.
+func TestRefreshHasTheSafetyNet(t *testing.T) {
+	t.Parallel()
+	const refresh = "dataset import lake:set /main/set --refresh"
+	c := startCopyTrial(t, nil)
+	c.says("remote add lake s3://lake --endpoint http://127.0.0.1:1 --anonymous --no-check")
+	c.bucket.Set("set/stays", []byte("stays"))
+	c.bucket.Set("set/gone/data", []byte("data"))
+	for i := range safety.BrakeFloor {
+		c.bucket.Set(fmt.Sprint("set/gone/", i), nil)
+	}
+	c.says("dataset import lake:set /main/set --copy")
+	want := c.view(c.nfs, "/main/set/gone").data()
+	for _, key := range c.bucket.Keys() {
+		if key != "set/stays" {
+			noError(t, c.bucket.Delete(t.Context(), key))
+		}
+	}
+	c.fails(refresh, "would delete 101 files", "hawser deletions confirm /main/set")
+	c.says("deletions list", "import /main/set: waits for confirmation to delete 101 of 102")
+	c.says("deletions confirm /main/set")
+	c.awaits("dataset status /main/set", "done")
+	c.says("dataset status /main/set", "removed: 101")
+	c.says("deletions log /main/set", "import: the bucket no longer has it  /main/set/gone/data")
+	c.fails("rm undo /main/set/gone", "sealed", "--to")
+	c.says("rm undo /main/set/gone --to /main/back")
+	c.wantEqual("rm undo", c.view(c.nfs, "/main/back").data(), want)
+	c.says("check")
 }

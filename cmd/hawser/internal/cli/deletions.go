@@ -18,14 +18,14 @@ import (
 
 func deletionsCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "deletions", Short: "Review, pause and confirm what migrations and lifecycle rules delete",
-		Long: "Migrations with --delete, purge rules and lifecycle rules record each deletion. A pass that would\n" +
-			"delete a large share of its tree waits for confirmation. `hawser rm undo` restores what went to the trash.",
+		Use: "deletions", Short: "Review, pause and confirm what migrations, imports and lifecycle rules delete",
+		Long: "Migrations with --delete, imports, purge rules and lifecycle rules record each deletion. A pass that\n" +
+			"would delete a large share of its tree waits for confirmation. `hawser rm undo` restores what went to the trash.",
 		Example: "  hawser deletions log /scratch --since 1d\n  hawser deletions pause\n  hawser deletions confirm /scratch",
 	}
 	cmd.AddCommand(
 		deletionsList(), deletionsLog(), deletionsConfirm(),
-		deletionsPause(api.PauseDeletions, "paused", "Pause the deletions of one migration or lifecycle rule, or of the whole cluster"),
+		deletionsPause(api.PauseDeletions, "paused", "Pause the deletions of one migration, import or lifecycle rule, or of the whole cluster"),
 		deletionsPause(api.ResumeDeletions, "resumed", "End a pause of deletions"),
 	)
 	return cmd
@@ -79,9 +79,9 @@ type pauseResult struct {
 func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: string(act) + " [PATH]", Short: short, Args: cobra.MaximumNArgs(1),
-		Long: "PATH is the destination of a migration or the path of a lifecycle rule. Without it, the command\n" +
-			"concerns the pause of the whole cluster, which is separate from those of single jobs. That pause\n" +
-			"also keeps the trash of automatic deletions, even if writes fail for lack of space.",
+		Long: "PATH is the destination of a migration or an import, or the path of a lifecycle rule. Without it, the\n" +
+			"command concerns the pause of the whole cluster, which is separate from those of single jobs. That\n" +
+			"pause also keeps the trash of automatic deletions, even if writes fail for lack of space.",
 		Example: fmt.Sprintf("  hawser deletions %s\n  hawser deletions %[1]s /main/run1 --match 'step-*'", act),
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)
@@ -111,8 +111,8 @@ func deletionsPause(act api.DeletionAction, done, short string) *cobra.Command {
 func deletionsConfirm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "confirm PATH", Short: "Let a pass delete a large share of its tree", Args: cobra.ExactArgs(1),
-		Long: "PATH is the destination of a migration or the path of a lifecycle rule. The confirmation lasts for the\n" +
-			"pass that waits. If that pass then finds many more deletions than this command prints, it waits again.",
+		Long: "PATH is the destination of a migration or an import, or the path of a lifecycle rule. The confirmation lasts\n" +
+			"for the pass that waits. If that pass then finds many more deletions than this command prints, it waits again.",
 		Example: "  hawser deletions confirm /scratch",
 	}
 	match := cmd.Flags().String("match", "", deletionsMatchHelp)

@@ -15,7 +15,7 @@ func (cfg *Config) importHandler() Handler {
 	return func(ctx context.Context, v *member.Volume, r *durable.Run) error {
 		return importer.Importer{
 			Volume: v, Open: cfg.Remotes.OpenForJob, Refreshed: cfg.Remotes.Refreshed, Report: cfg.Remotes.Report, Sleep: wait.Sleep,
-			Logger: cfg.Logger, Downloads: downloads,
+			Logger: cfg.Logger, Downloads: downloads, Net: cfg.safetyNet(v),
 		}.Run(ctx, r)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 func newGen() uint32 { return max(rand.Uint32(), 1) }
@@ -50,6 +51,11 @@ func Begin(ctx context.Context, v Volume, spec Spec, refresh bool) error {
 	}
 	if _, err := ownSeal(v.View(), spec.Root); err != nil {
 		return err
+	}
+	if refresh { // a confirmation was for the previous listing
+		if err := safety.Rearm(ctx, v, jobKey(spec.Root)); err != nil {
+			return err
+		}
 	}
 	_, err := durable.Update(ctx, v, jobKey(spec.Root), func(j *volume.Job) error {
 		x, err := decode(*j)

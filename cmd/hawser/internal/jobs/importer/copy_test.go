@@ -30,7 +30,7 @@ func TestCopyDoesNotOverrideConversionOfParent(t *testing.T) {
 		return f.sleep(ctx, d)
 	}
 	open := func(cluster.RemoteID) (objstore.Store, error) { return f.bucket, nil }
-	job := Importer{f, open, func(cluster.RemoteID) {}, func(cluster.RemoteID, error) {}, sleep, slog.New(slog.DiscardHandler), &f.downloads}
+	job := Importer{f, open, func(cluster.RemoteID) {}, func(cluster.RemoteID, error) {}, sleep, slog.New(slog.DiscardHandler), &f.downloads, f.net()}
 	_ = durable.NewRun(f, f.record().Job).Do(ctx, job.Run) // it is cancelled
 	if c, _ := f.View().Conversion(f.spec.Root); !c.CopyImported || c.Copies != safe.Copies {
 		t.Errorf("got %+v, want a copy with the parent's new class", c)

@@ -17,6 +17,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/jobtest"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 )
@@ -35,7 +36,10 @@ type fixture struct {
 	reported error
 	mu       sync.Mutex // serializes the job's commands
 
-	downloads Downloads
+	downloads  Downloads
+	endsCopies bool          // sleep ends a conversion, without copying anything
+	level      cluster.Level // 0 for the newest
+	paused     func() bool   // reports the pause of the cluster's deletions, unless it is nil
 }
 
 // newFixture stores objects, given as KEY or KEY=DATA, under the imported prefix.
@@ -91,6 +95,10 @@ func (f *fixture) propose(c fsm.Body) (result []byte, err error) {
 
 // sleep does a front-end's part of sealing and unsealing.
 func (f *fixture) sleep(context.Context, time.Duration) bool {
+	if c, ok := f.View().Conversion(f.spec.Root); ok && c.State == volume.Converting && f.endsCopies {
+		c.State = volume.Converted
+		f.must(volume.PutConversion{Conversion: c})
+	}
 	if s, _ := ownSeal(f.View(), f.spec.Root); s.State == volume.Unsealing {
 		f.must(volume.FinishUnseal{ID: s.ID})
 	} else if s.ID != 0 {
@@ -117,11 +125,20 @@ func (f *fixture) begin() {
 	}
 }
 
-func (f *fixture) attempt() error {
+func (f *fixture) net() safety.Net {
+	return safety.Net{
+		Volume: f, Level: func() cluster.Level { return cmp.Or(f.level, cluster.NewestLevel) },
+		ClusterPaused: func(context.Context) (bool, error) { return f.paused != nil && f.paused(), nil },
+	}
+}
+
+func (f *fixture) attempt() error { return f.attemptUntil(f.t.Context()) }
+
+func (f *fixture) attemptUntil(ctx context.Context) error {
 	open := func(cluster.RemoteID) (objstore.Store, error) { return cmp.Or[objstore.Store](f.store, f.bucket), nil }
 	report := func(_ cluster.RemoteID, err error) { f.reported = err }
-	im := Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), &f.downloads}
-	return durable.NewRun(f, f.record().Job).Do(f.t.Context(), im.Run)
+	im := Importer{f, open, func(cluster.RemoteID) {}, report, f.sleep, slog.New(slog.DiscardHandler), &f.downloads, f.net()}
+	return durable.NewRun(f, f.record().Job).Do(ctx, im.Run)
 }
 
 // finish runs the import to its end, and expects a sealed tree.

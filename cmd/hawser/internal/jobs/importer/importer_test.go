@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/objstore"
 	"github.com/hawserfs/hawser/internal/testutil/objtest"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
@@ -83,7 +84,7 @@ func TestRefreshKeepsClientFiles(t *testing.T) {
 	}
 	// The state machine decides by itself, because a client can write after the job has looked.
 	f.unseal()
-	f.must(volume.PruneImport{ImportPass: f.pass(), Paths: []string{"cut", "cloned", "saved", "chmod", "d/notes", "d", "link", "missing/f"}})
+	f.proposePrune("cut", "cloned", "saved", "chmod", "d/notes", "d", "link", "missing/f")
 	f.expect(want...)
 }
 
@@ -96,9 +97,21 @@ func TestRefreshKeepsOpenFile(t *testing.T) {
 	open.Other[0] = 1
 	f.must(volume.Create{Dir: f.spec.Root, Name: "f", Type: cluster.TypeRegular, Gen: 1, Open: open})
 	f.begin()
-	f.must(volume.PruneImport{ImportPass: f.pass(), Paths: []string{"f"}})
+	f.proposePrune("f")
 	f.must(volume.ImportObjects{ImportPass: f.pass(), Remote: 1, Gen: 1, Objects: []volume.ImportedObject{{Path: "f", ETag: "e"}, {Path: "f/"}}})
 	f.expect("f=1")
+}
+
+// proposePrune asks both commands that can prune to delete some paths.
+func (f *fixture) proposePrune(paths ...string) {
+	f.t.Helper()
+	pass := f.pass()
+	f.must(volume.PruneImport{ImportPass: pass, Paths: paths})
+	c := volume.DeleteEntries{Fence: f.record().Job.SpecFence(), Cause: volume.CauseImport, Root: pass.Root, Batch: pass.Number}
+	for _, name := range paths {
+		c.Entries = append(c.Entries, volume.DoomedEntry{Path: name, Ino: f.View().InodeBelow(pass.Root, name)})
+	}
+	f.must(c)
 }
 
 func (f *fixture) pass() volume.ImportPass {
@@ -150,6 +163,7 @@ func TestResumeAtPage(t *testing.T) {
 		t.Errorf("got %+v with %d listings", c, f.bucket.Count(objstore.OpList))
 	}
 	f.fill(objects[0])
+	f.spec.Brake = safety.BrakeOff
 	if c := f.refresh(objects[0]); int(c.Removed) != len(objects)-1 {
 		t.Errorf("got %+v", c)
 	}

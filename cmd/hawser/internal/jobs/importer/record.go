@@ -11,6 +11,7 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 )
 
 // JobType is the type of an import's job record. The record's name is the root's inode
@@ -37,6 +38,8 @@ type Spec struct {
 	// For display.
 	URL  string `json:"url"`
 	Path string `json:"path"`
+
+	safety.Settings // for the deletions of a refresh
 }
 
 // A Phase is a stage of an import. The values are stored.
@@ -99,6 +102,15 @@ type Import struct {
 
 // Active reports whether the import is neither finished nor cancelled.
 func (x *Import) Active() bool { return x.Job.Version != 0 && x.Job.State == volume.JobActive }
+
+// Waiting returns the number of files whose deletion waits for confirmation.
+func (x *Import) Waiting(v volume.View) uint64 {
+	held := v.DeletionGuard(x.Job.JobKey).Held
+	if !x.Active() || x.Phase != Pruning || !x.Brakes(held) {
+		return 0
+	}
+	return held.Doomed
+}
 
 func jobKey(root cluster.Ino) volume.JobKey { return durable.DirKey(JobType, root) }
 

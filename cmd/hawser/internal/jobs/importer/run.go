@@ -9,6 +9,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/objstore"
 )
@@ -27,6 +28,7 @@ type Importer struct {
 	Sleep     func(context.Context, time.Duration) bool // wait.Sleep, except in tests
 	Logger    *slog.Logger
 	Downloads *Downloads // outlasts the attempts
+	Net       safety.Net
 }
 
 // A run is one attempt at an import.

@@ -1,5 +1,5 @@
-// Package safety is the net under every automatic deletion: those of migrations, purge rules and
-// lifecycle rules. A job decides what to delete, and deletes it through a Pass.
+// Package safety is the net under every automatic deletion: those of migrations, imports, purge rules
+// and lifecycle rules. A job decides what to delete, and deletes it through a Pass.
 //
 //   - Pass.Admit is the brake. It holds a pass that would delete a large share of its tree, until
 //     an administrator confirms that. A dry run asks Settings.Brakes instead.

@@ -124,7 +124,7 @@ func New(c Config) (*Backend, error) {
 		&quotaService{member: m},
 		&snapshotService{member: m},
 		&rollbackService{member: m, newWorker: c.Jobs.RollbackWorker},
-		&datasetService{member: m, remotes: c.Remotes},
+		&datasetService{member: m, remotes: c.Remotes, keep: c.Conf.Volumes.KeepRemoved},
 		&keyService{member: m, routed: routed, remotes: c.Remotes, stores: backups.stores},
 		&migrationService{member: m, migrations: c.Jobs.Migrations, keep: c.Conf.Volumes.KeepRemoved},
 		&lifecycleService{member: m, routed: routed, remotes: c.Remotes, placement: placement, preview: c.Jobs.PreviewLifecycle, due: c.Jobs.DueFiles},

@@ -26,6 +26,7 @@ import (
 type datasetService struct {
 	member  *member.Node
 	remotes *remotes.Pool
+	keep    time.Duration // the default time in the trash
 }
 
 // Dataset returns the seal and import state of a path.

@@ -37,6 +37,9 @@ func (svc *datasetService) beginImport(ctx context.Context, name string, req api
 	if len(spec.Path) > volume.MaxSealPath {
 		return cluster.EINVAL.Errorf("the path of a dataset is limited to %d bytes", volume.MaxSealPath)
 	}
+	if spec.Settings, err = safetySettings(req.Trash, svc.keep, req.Brake); err != nil {
+		return err
+	}
 	if err := svc.checkImportSource(ctx, spec); err != nil {
 		return err
 	}
@@ -88,6 +91,6 @@ func describeImport(v volume.View, dir cluster.Ino) *api.Import {
 	}
 	return &api.Import{
 		Source: x.URL, Phase: x.Phase, Cancelled: !x.Active() && x.Phase != importer.Done, Copy: x.Copy, Refresh: x.Pass > 1,
-		Verify: x.Verify || x.Copy, Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures,
+		Verify: x.Verify || x.Copy, Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures, Waiting: x.Waiting(v),
 	}
 }

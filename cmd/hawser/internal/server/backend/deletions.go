@@ -4,11 +4,13 @@ import (
 	"context"
 	"path"
 	"strings"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/importer"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/safety"
@@ -22,12 +24,21 @@ var (
 		api.PauseDeletions: volume.GuardPause, api.ResumeDeletions: volume.GuardResume, api.ConfirmDeletions: volume.GuardConfirm,
 	}
 	causeNames = map[volume.DeletionCause]string{
-		volume.CauseMigration: "migrate", volume.CausePurge: "purge", volume.CauseLifecycle: "lifecycle",
+		volume.CauseMigration: "migrate", volume.CausePurge: "purge", volume.CauseLifecycle: "lifecycle", volume.CauseImport: "import",
 	}
 )
 
-// deletionService pauses, confirms and lists the deletions of migrations and rules.
+// deletionService pauses, confirms and lists the deletions of migrations, imports and rules.
 type deletionService struct{ member *member.Node }
+
+// safetySettings returns how a job uses the safety net. Unless the request has a time in the trash, that is keep.
+func safetySettings(trash *time.Duration, keep time.Duration, brake int64) (safety.Settings, error) {
+	s := safety.Settings{Trash: keep.Truncate(time.Second), Brake: brake}
+	if trash != nil {
+		s.Trash = *trash
+	}
+	return s, s.Check()
+}
 
 // ClusterPause reports whether all automatic deletions are paused.
 func (svc *deletionService) ClusterPause(ctx context.Context) (api.ClusterPause, error) {
@@ -76,7 +87,7 @@ func (svc *deletionService) ChangeDeletions(ctx context.Context, req api.Deletio
 	}
 	jobs := deletingJobs(v.View(), dir, req.Match)
 	if len(jobs) == 0 {
-		return nil, cluster.ENOENT.Errorf("%q has no such migration or lifecycle rule: see `hawser lifecycle list` and `hawser migrate list`", req.Exact())
+		return nil, cluster.ENOENT.Errorf("%q has no such migration, import or lifecycle rule: see `hawser lifecycle list`, `hawser migrate list` and `hawser dataset list`", req.Exact())
 	}
 	var changed []api.DeletionStop
 	for _, job := range jobs {
@@ -102,7 +113,7 @@ func (svc *deletionService) ChangeDeletions(ctx context.Context, req api.Deletio
 	return changed, nil
 }
 
-// deletingJobs returns the rules of a path and the migration into it, with their guards. A
+// deletingJobs returns the rules of a path and the migration or import into it, with their guards. A
 // pattern selects one rule.
 func deletingJobs(v volume.View, dir, match string) (jobs []safety.Stop) {
 	add := func(key volume.JobKey, title string) {
@@ -116,6 +127,9 @@ func deletingJobs(v volume.View, dir, match string) (jobs []safety.Stop) {
 		}
 	}
 	if x, ok := migrate.Find(v, v.DirAt(dir)); ok && match == "" {
+		add(x.Job.JobKey, dir)
+	}
+	if x, ok := importer.Find(v, v.DirAt(dir)); ok && match == "" {
 		add(x.Job.JobKey, dir)
 	}
 	return jobs

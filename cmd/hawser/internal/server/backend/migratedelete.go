@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -18,11 +17,7 @@ func (svc *migrationService) deletionSettings(req *api.MigrationRequest) (s safe
 	if req.Brake != 0 && !req.Delete {
 		return s, cluster.EINVAL.Errorf("--brake is for a pass with --delete")
 	}
-	s = safety.Settings{Trash: svc.keep.Truncate(time.Second), Brake: req.Brake}
-	if req.Trash != nil {
-		s.Trash = *req.Trash
-	}
-	return s, s.Check()
+	return safetySettings(req.Trash, svc.keep, req.Brake)
 }
 
 // PreviewMigration sends what a pass would copy, move, delete and report.

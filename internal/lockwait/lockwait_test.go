@@ -253,6 +253,46 @@ func TestPollingWaiter(t *testing.T) {
 	})
 }
 
+// TestSpinningWaiter repeats a denied request without a pause. That makes two calls a second, and the
+// held request takes the lock as soon as it is free.
+func TestSpinningWaiter(t *testing.T) {
+	simulate(t, func(r *rig) {
+		w, q := writer('a', 0), r.queues[0]
+		calls := 0
+		for began := time.Now(); time.Since(began) < 10*time.Second && calls < 100; calls++ {
+			r.enqueue(w)
+			q.Pace(r.Context(), w, func() { r.Error("retried while the lock is held") })
+		}
+		if calls != 21 {
+			r.Errorf("got %d calls in 10 s, want the first and 20 more", calls)
+		}
+		r.enqueue(w)
+		began := time.Now()
+		go r.release()
+		retried := false
+		q.Pace(r.Context(), w, func() { retried = true })
+		if took := time.Since(began); !retried || took != 0 {
+			r.Errorf("retried: %v after %v, want true at once", retried, took)
+		}
+		r.expect("a") // the retry has not taken the lock, so the turn is given again
+	})
+}
+
+func TestPatientWaiterIsNotHeld(t *testing.T) {
+	simulate(t, func(r *rig) {
+		w := writer('a', 0)
+		for range 3 {
+			r.enqueue(w)
+			began := time.Now()
+			r.queues[0].Pace(r.Context(), w, nil)
+			if took := time.Since(began); took != 0 {
+				r.Fatalf("held for %v", took)
+			}
+			time.Sleep(pollHold)
+		}
+	})
+}
+
 func TestOrderSurvivesRestart(t *testing.T) {
 	simulate(t, func(r *rig) {
 		a, b := writer('a', 0), writer('b', 1)

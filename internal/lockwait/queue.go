@@ -5,11 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
-// pollHold is how long Poll holds a request. It is short because an NFSv4.0 client's
-// opens and closes can queue up behind its LOCK.
+// pollHold is how long Poll and Pace hold a request. It is short because the request occupies a session's slot,
+// and an NFSv4.0 client's opens and closes can queue up behind its LOCK.
 const pollHold = 500 * time.Millisecond
 
 // ErrUnreachable is returned by Backend.Notify to have the notification retried later.
@@ -26,7 +27,7 @@ type Backend interface {
 // A Queue is one server's access to a Table. It is safe for concurrent use.
 //
 // For a blocking request, the server calls Contended and Reserved before it tries the
-// lock, and Wait or Poll if the request is denied. It reports every grant with Granted
+// lock, and Wait and Pace, or Poll, if the request is denied. It reports every grant with Granted
 // and every release, on any node, with Released.
 type Queue struct {
 	table   *Table
@@ -130,6 +131,42 @@ func (q *Queue) Wait(ctx context.Context, w Waiter) {
 	})
 }
 
+// Pace follows Wait. If the waiter was denied less than pollHold ago, Pace blocks for up to pollHold, and
+// calls retry if the waiter's turn comes in that time. Linux before 4.17 repeats its request without a pause
+// once it has been notified, until it has the lock.
+func (q *Queue) Pace(ctx context.Context, w Waiter, retry func()) {
+	t := q.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.entries[w]
+	if e == nil {
+		return
+	}
+	repeated := t.now()-e.denied < cluster.Time(pollHold)
+	if repeated && !e.notified {
+		turn := wait.NewSignal()
+		e.parked = turn
+		t.mu.Unlock()
+		awaitTurn(ctx, turn, retry)
+		t.mu.Lock()
+		// A turn that has come too late for retry is given again, with a callback.
+		e.parked = nil
+		e.observe(false, t.now())
+		q.schedule(w.File)
+	}
+	e.denied = t.now()
+}
+
+// awaitTurn calls retry if turn is notified within pollHold.
+func awaitTurn(ctx context.Context, turn wait.Signal, retry func()) {
+	select {
+	case <-turn:
+		retry()
+	case <-time.After(pollHold):
+	case <-ctx.Done():
+	}
+}
+
 // Poll queues a denied request whose client cannot be notified. No lock is reserved for
 // such a client between its polls. Instead, from its second request on, Poll blocks for
 // up to pollHold and calls retry if the waiter's turn comes in that time.
@@ -151,12 +188,7 @@ func (q *Queue) Poll(ctx context.Context, w Waiter, retry func()) {
 	if turn == nil {
 		return
 	}
-	select {
-	case <-turn:
-		retry()
-	case <-time.After(pollHold):
-	case <-ctx.Done():
-	}
+	awaitTurn(ctx, turn, retry)
 	t.change(ctx, func() []update {
 		e := t.entries[w]
 		if e == nil || e.parked != turn {

@@ -105,11 +105,12 @@ type entry struct {
 
 	// The rest is local to this node, and by its clock.
 	refreshed cluster.Time
+	denied    cluster.Time // when Pace last let a request go
 	freeSince cluster.Time // since when the lock is seen to be free; 0 if it is not
 	notified  bool         // in the present turn
 	wake      bool         // to be notified whether or not the lock is free
 	probed    bool         // since its latest update
-	parked    wait.Signal  // set while Poll holds the request; replaces the callback
+	parked    wait.Signal  // set while Poll or Pace holds the request; replaces the callback
 }
 
 // observe records whether the waiter's lock is free.

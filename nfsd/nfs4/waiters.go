@@ -30,15 +30,17 @@ func (c *compound) lockOrWait(want vfs.Lock, owner string) (*vfs.Lock, error) {
 	ctx, w := c.req.Context(), c.waiter(&want)
 	w.Callback = notifyLockArgs{c.p.handleOf(c.cur, c.at.Scope), want.Client, owner}.encode()
 	conflict, err := c.lockInTurn(want, w)
+	retry := func() { conflict, err = c.lockInTurn(want, w) }
 	switch {
 	case conflict == nil:
 	case !c.willNotify():
-		c.p.waiters.Poll(ctx, w, func() { conflict, err = c.lockInTurn(want, w) })
+		c.p.waiters.Poll(ctx, w, retry)
 	default:
 		c.p.waiters.Wait(ctx, w)
 		if c.p.shared.Deadlocked(ctx, c.p.waiters, w) {
 			return nil, proto.ErrDeadlock
 		}
+		c.p.waiters.Pace(ctx, w, retry)
 	}
 	return conflict, err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 )
 
 // A SealFinder is a SealFS that finds sealed files by inode number, for identifiers that
@@ -11,13 +12,14 @@ import (
 type SealFinder interface {
 	SealFS
 	// FindSealed returns a sealed file and its seal. Unlike Sealed, it distinguishes a file
-	// that is not sealed (ESTALE) from doubt (any other error). It checks no permission.
+	// that is not sealed (ESTALE) from doubt (any other error), and it also finds a file that is being
+	// unsealed, which has not changed yet. It checks no permission.
 	FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error)
 }
 
 // FindSealed implements SealFinder.
-func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID, error) {
-	m, err := s.mount(File{Volume: volume, Ino: ino})
+func (s *System) FindSealed(r *Request, vol VolumeID, ino Ino) (File, SealID, error) {
+	m, err := s.mount(File{Volume: vol, Ino: ino})
 	if err != nil {
 		return File{}, SealID{}, err
 	}
@@ -30,7 +32,11 @@ func (s *System) FindSealed(r *Request, volume VolumeID, ino Ino) (File, SealID,
 		return File{}, SealID{}, err
 	}
 	m.sealed.refresh()
-	if a, ok := m.View.Inode(ino); !ok || !m.sealed.covers(&a) {
+	a, ok := m.View.Inode(ino)
+	if seal, _ := m.View.Seal(a.Seal); seal.State == volume.Unsealing {
+		return m.file(&a), SealID{Volume: m.ID, Index: a.Seal}, nil
+	}
+	if !ok || !m.sealed.covers(&a) {
 		return File{}, SealID{}, cluster.ESTALE
 	}
 	m.sealsChanged() // renews the lease

@@ -28,6 +28,8 @@ func TestFindSealed(t *testing.T) {
 		find(e.b, cluster.EAGAIN)
 		e.unseal()
 		e.after(time.Second, volume.Unsealing)
+		find(e.a, nil)
+		e.after(time.Minute, 0)
 		find(e.a, cluster.ESTALE)
 	})
 }

@@ -57,28 +57,22 @@ func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *sta
 	}
 	ok := c.mayNotify() && c.recordDelegating(false) &&
 		(attr.Type == cluster.TypeDirectory || c.noWriters(f)) && c.unchanged(f, attr.Change)
-	if !ok {
+	// An unseal that starts after this check finds the offer.
+	if current, sealed := c.p.sealOf(f); !ok || !sealed || current != seal {
 		c.p.state.Withdraw(d)
 		return nil
 	}
-	if !c.p.grantSealed(d, seal) {
+	if !c.p.state.Grant(d) {
 		return nil
 	}
 	return d
 }
 
-// grantSealed grants an offer if its seal is still in force, and otherwise withdraws it.
-// An unseal that starts after this check finds the offer.
-func (p *Program) grantSealed(d *state.Delegation, seal vfs.SealID) bool {
-	if now, ok := p.sealOf(d.File()); !ok || now != seal {
-		p.state.Withdraw(d)
-		return false
-	}
-	return p.state.Grant(d)
-}
-
 // restoreSealed restores the delegation sid if a previous front-end granted it under a
-// seal that is still in force. Otherwise sid stays unknown, and counts as revoked.
+// seal whose tree has not changed since. Otherwise sid stays unknown, and counts as revoked.
+//
+// If the tree is being unsealed, the delegation is restored and recalled. The client can then
+// take the locks that it has cached under the delegation, which a revocation would lose.
 func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	claimed, ok := sid.SealedFile()
 	if !ok || !c.p.cfg.DelegateSealed || c.minor == 0 || !c.p.state.Restorable(c.client, sid) {
@@ -97,8 +91,18 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	mu := c.p.fileLock(c.client.ID, f)
 	mu.Lock()
 	defer mu.Unlock()
-	if d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(f.Volume), seal); d != nil && !c.p.grantSealed(d, seal) {
-		return proto.ErrDelay // the retry finds out whether the seal has ended
+	d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(f.Volume), seal)
+	if d == nil {
+		return proto.OK
+	}
+	c.client.KeepHiding(c.p.cfg.Now())
+	if !c.p.state.Grant(d) {
+		return proto.ErrDelay // an unseal has withdrawn the offer
+	}
+	// An unseal that starts after this check finds the delegation.
+	if current, ok := c.p.sealOf(f); !ok || current != seal {
+		c.p.state.RecallSealed(d, c.p.cfg.Now())
+		c.p.recalls.Wake()
 	}
 	return proto.OK
 }

@@ -22,6 +22,7 @@ type sealedFS struct {
 	vfs.FS
 	index       atomic.Uint64 // 0: not sealed
 	checks      atomic.Int64  // if positive, calls of Sealed until the seal ends
+	unsealing   atomic.Bool   // the first seal is ending
 	unavailable atomic.Bool
 	files       sync.Map // vfs.Ino to vfs.File
 }
@@ -38,6 +39,9 @@ func (s *sealedFS) Sealed(f vfs.File) (vfs.SealID, bool) {
 func (s *sealedFS) FindSealed(_ *vfs.Request, _ vfs.VolumeID, ino vfs.Ino) (vfs.File, vfs.SealID, error) {
 	if s.unavailable.Load() {
 		return vfs.File{}, vfs.SealID{}, cluster.EAGAIN
+	}
+	if f, ok := s.files.Load(ino); ok && s.unsealing.Load() {
+		return f.(vfs.File), vfs.SealID{Index: 1}, nil
 	}
 	if f, ok := s.files.Load(ino); ok && s.index.Load() != 0 {
 		return f.(vfs.File), vfs.SealID{Index: s.index.Load()}, nil
@@ -284,6 +288,29 @@ func TestSealedFailover(t *testing.T) {
 	run("unsealed", func(_ *testing.T, x *sealedRig, file, _ state.Stateid) {
 		x.unseal(1) // the client has not been notified
 		x.wantStatus(file, proto.ErrDelegRevoked)
+		x.ends(proto.OK, putfh(x.fhs[0]), claimCur(x.clientID, "c", toRead, file, ""))
+		x.ends(proto.OK, putfh(x.fhs[0]), delegreturnOp(file))
+		x.live(12 * time.Second)
+		x.unseal(0)
+	})
+	// The node may have confirmed the unseal before the takeover, so nothing calls Unsealing.
+	run("being unsealed", func(t *testing.T, x *sealedRig, file, _ state.Stateid) {
+		x.seals.index.Store(0)
+		x.seals.unsealing.Store(true)
+		x.ends(proto.OK, putfh(x.dir))
+		x.wantStatus(file, proto.OK)
+		synctest.Wait()
+		if !x.cb.recalled(file) {
+			t.Fatal("the delegation was not recalled")
+		}
+		for range 7 {
+			x.r.advance(time.Second)
+			x.r.p.recalls.Wake()
+			synctest.Wait()
+		}
+		if !x.r.p.state.Client(x.clientID).Hides(x.r.p.cfg.Now) {
+			t.Error("the client is shown changes before it has returned the delegation")
+		}
 		x.ends(proto.OK, putfh(x.fhs[0]), claimCur(x.clientID, "c", toRead, file, ""))
 		x.ends(proto.OK, putfh(x.fhs[0]), delegreturnOp(file))
 		x.live(12 * time.Second)

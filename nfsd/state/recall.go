@@ -232,7 +232,7 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 	}
 	// A slot's next request acknowledges its previous reply.
 	if last, ok := t.seqs[key]; ok && last != seq || now-t.at > m.cfg.Lease {
-		c.hidden.Store(int64(now + hideFor))
+		c.KeepHiding(now)
 		c.lost.Store(false)
 		return 0
 	}
@@ -241,8 +241,11 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 }
 
 // hideFor is the time, in nanoseconds, that a client gets to test its delegations after it
-// learns that some have ended.
+// learns that some have ended, and after each one that it has restored.
 const hideFor = cluster.Time(5e9)
+
+// KeepHiding makes Hides report true for hideFor from now.
+func (c *Client) KeepHiding(now cluster.Time) { c.hidden.Store(int64(now + hideFor)) }
 
 // Hides reports whether c may still rely on delegations that ended with a previous front-end.
 // Changes to files must then be hidden from it, for the reason given at Shown. now is called

@@ -61,6 +61,20 @@ func (m *Manager) Unseal(seal vfs.SealID, now cluster.Time) (outstanding int) {
 	return outstanding
 }
 
+// RecallSealed recalls a sealed delegation that Unseal may have missed. The caller must process Recalls.
+func (m *Manager) RecallSealed(d *Delegation, now cluster.Time) {
+	u := &m.unseals
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, b := range u.m[d.seal] {
+		if b.client == d.client {
+			b.queued = append(b.queued, d)
+			return
+		}
+	}
+	u.m[d.seal] = append(u.m[d.seal], &bulkRecall{client: d.client, queued: []*Delegation{d}, progress: now})
+}
+
 // grantedUnder returns c's delegations under a seal, and withdraws its offers.
 func (m *Manager) grantedUnder(c *Client, seal vfs.SealID) (list []*Delegation) {
 	c.mu.Lock()
@@ -103,6 +117,9 @@ func (m *Manager) advance(b *bulkRecall, now cluster.Time) (late []*Delegation) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b.collect(now)
+	if len(b.queued)+len(b.window) > 0 && c.hidden.Load() > int64(now) {
+		c.KeepHiding(now) // the unseal may not be waiting for a delegation that was restored late
+	}
 	if now-b.progress >= m.cfg.Lease || m.lapsed(c, now) {
 		b.window, b.queued = append(b.window, b.queued...), nil
 		for _, d := range b.window {

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// ErrRetained means that an object was deleted, but its bucket refuses to free the old versions.
+// ErrRetained means that an object was deleted, but its old versions could not be freed.
 var ErrRetained = errors.New("the bucket keeps the versions of deleted objects")
 
 // A Versioned store may keep the data of a deleted object as an old version.
@@ -17,7 +17,8 @@ type Versioned interface {
 	// Erase is Delete, but also removes all versions of the object, or fails with ErrRetained.
 	Erase(ctx context.Context, key string) error
 	// Deleted lists some keys after the key after that were deleted but not erased. The listing
-	// continues after next, unless that is empty. It is empty if the server refuses to list versions.
+	// continues after next, unless that is empty. It is empty if the server refuses to list versions,
+	// or lists them in a form of its own.
 	Deleted(ctx context.Context, prefix, after string) (keys []string, next string, err error)
 }
 

@@ -123,3 +123,52 @@ func TestRefusedVersionsAreNoFaultOfTheRemote(t *testing.T) {
 		}
 	})
 }
+
+// versionedBucket deletes every object, and answers a request for the versions with list.
+func versionedBucket(list http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		switch query := r.URL.Query(); {
+		case query.Has("versioning"):
+			respond(200, "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")(w, r)
+		case query.Has("versions"):
+			list(w, r)
+		default:
+			respond(204, "", "X-Amz-Delete-Marker: true")(w, r)
+		}
+	}
+}
+
+func TestForeignVersionListsAreNoFaultOfTheRemote(t *testing.T) {
+	for _, list := range []string{
+		"<ListBucketResult><Name>b</Name><Marker/><Version><Key>k</Key><Generation>1</Generation></Version></ListBucketResult>",
+		"<ListVersionsResult><Tenant>lab</Tenant><Name>b</Name></ListVersionsResult>",
+	} {
+		withServer(t, versionedBucket(respond(200, list)), func(t *testing.T, s *Store) {
+			s.cfg.Observe = func(op objstore.Op, _ int64, err error) {
+				if err != nil {
+					t.Errorf("%s: observed a failed %s: %v", list, op, err)
+				}
+			}
+			if err := s.Erase(t.Context(), "k"); !errors.Is(err, objstore.ErrRetained) {
+				t.Errorf("%s: erase: got %v, want ErrRetained", list, err)
+			}
+			if keys, next, err := s.Deleted(t.Context(), "", ""); keys != nil || next != "" || err != nil {
+				t.Errorf("%s: got %q, %q, %v, want an empty listing", list, keys, next, err)
+			}
+		})
+	}
+}
+
+// After an outage, the deletion counts, but the search for its versions must not pass for complete.
+func TestOutageAfterDeletion(t *testing.T) {
+	for _, list := range []http.HandlerFunc{failure(500, "InternalError"), respond(200, "<ListVersionsResult><Name>b</Na")} {
+		withServer(t, versionedBucket(list), func(t *testing.T, s *Store) {
+			if err := s.Erase(t.Context(), "k"); !errors.Is(err, objstore.ErrRetained) {
+				t.Errorf("erase: got %v, want ErrRetained", err)
+			}
+			if _, _, err := s.Deleted(t.Context(), "", ""); !errors.Is(err, objstore.ErrUnavailable) {
+				t.Errorf("listing: got %v, want ErrUnavailable", err)
+			}
+		})
+	}
+}

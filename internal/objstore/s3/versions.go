@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/minio/minio-go/v7"
 
@@ -13,6 +14,10 @@ import (
 )
 
 var _ objstore.Versioned = (*Store)(nil)
+
+// unknownElement begins the library's error for a list of versions that has an element which Amazon's lacks.
+// Google's lists have one, and so do those of a Ceph tenant.
+const unknownElement = "unrecognized option:"
 
 // KeepsVersions implements objstore.Versioned.
 func (s *Store) KeepsVersions(ctx context.Context) (keeps bool, err error) {
@@ -34,11 +39,11 @@ func (s *Store) Erase(ctx context.Context, key string) error {
 	if err := s.Delete(keepHeader(ctx, &h), key); err != nil || h.Get("X-Amz-Delete-Marker") != "true" && !s.versioned.Load() {
 		return err
 	}
-	err := s.deleteVersions(ctx, key)
-	if errors.Is(err, objstore.ErrDenied) {
+	// The object is deleted, whatever keeps its versions. After an outage, Deleted lists it.
+	if err := s.deleteVersions(ctx, key); err != nil {
 		return fmt.Errorf("%w: %v", objstore.ErrRetained, err)
 	}
-	return err
+	return nil
 }
 
 // deleteVersions deletes the oldest version first and the newest marker last, so that the
@@ -92,6 +97,9 @@ func (s *Store) listVersions(ctx context.Context, prefix, after string) (version
 	if err := s.retry(ctx, request{op: objstore.OpList, key: prefix, optional: true}, func(ctx context.Context) error {
 		versions = nil
 		for v := range s.core.ListObjectsIter(ctx, s.cfg.Bucket, options) {
+			if v.Err != nil && strings.HasPrefix(v.Err.Error(), unknownElement) {
+				return fmt.Errorf("%w: the server lists versions in a form of its own (%s)", objstore.ErrDenied, s.sanitize(v.Err.Error()))
+			}
 			if v.Err != nil {
 				return v.Err
 			}

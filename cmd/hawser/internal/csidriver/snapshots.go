@@ -90,6 +90,10 @@ func (c *Controller) CreateSnapshot(ctx context.Context, req *csi.CreateSnapshot
 		return nil, err
 	}
 	taken, err := c.ensureSnapshot(ctx, s)
+	// After ResourceExhausted, csi-snapshotter expects the snapshot to appear, and keeps its VolumeSnapshot from being deleted.
+	if err != nil && codeOf(err) == codes.ResourceExhausted {
+		return nil, status.Error(codes.FailedPrecondition, status.Convert(err).Message())
+	}
 	if err != nil {
 		return nil, err
 	}

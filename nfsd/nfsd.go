@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"sync"
 	"time"
 
@@ -201,12 +200,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	defer s.side.Close()
 	defer s.closeListeners() // in case Serve was never called
 	return s.rpc.Shutdown(ctx)
-}
-
-// ServeRelayed executes an RPC call that another node has received from a client over TCP, and returns
-// the reply, or nil if none must be sent. floating selects the identity; it is zero for the node's own.
-func (s *Server) ServeRelayed(call []byte, floating netip.Addr, client netip.AddrPort) []byte {
-	return s.rpc.ServeRelayed(call, netip.AddrPortFrom(floating, s.Port()), client)
 }
 
 // Abort closes all connections at once. No reply is sent after it returns.

@@ -28,8 +28,6 @@ type Location struct {
 	Pool    string // for display
 	DNSName string // leads to the Servers; may be empty
 	Servers []Server
-	// NoFailover means that the pool outlives the failure of a node, but that node's clients do not.
-	NoFailover bool
 }
 
 // A Server is an address at which a pool serves NFS.
@@ -45,8 +43,6 @@ type ReferralFS interface {
 	Absent(id VolumeID) *Absent
 	// Suspended reports whether requests for a volume must be retried later.
 	Suspended(id VolumeID) bool
-	// Switching reports whether a volume was suspended so recently that it is worth waiting for.
-	Switching() bool
 	// VolumeRoot is Lookup in Root by a volume's id. The root of an absent volume has
 	// placeholder attributes, and its File must not become a handle.
 	VolumeRoot(r *Request, id VolumeID) (File, Attr, error)

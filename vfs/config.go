@@ -50,8 +50,6 @@ type Mount struct {
 	Changes uint64
 	// Generation changes whenever a recovery gives the volume another group. It is 0 for the first one.
 	Generation uint64
-	// MoveStep changes whenever the volume may have got new migrants. It is 0 if it has never moved.
-	MoveStep uint32
 }
 
 // A Placer puts blobs on replica sets.

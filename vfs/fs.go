@@ -25,7 +25,6 @@ type FS interface {
 	HolderFS
 	ImmutableFS
 	LateCloseFS
-	MigrantFS
 	ParentFS
 	QuorumFS
 	QuotaFS

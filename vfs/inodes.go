@@ -1,8 +1,6 @@
 package vfs
 
 import (
-	"strings"
-
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
@@ -17,8 +15,6 @@ type inodeReader struct {
 	sealed  *sealLease
 	opens   *openTable
 	drops   *dropQueue
-
-	migrants *migrantCache
 }
 
 // get returns the stored attributes of f, with every change that completed before r
@@ -97,14 +93,10 @@ func (in *inodeReader) accessible(a *Attr) bool {
 // AsideIno returns the inode number in a name that a client gives to a removed file, or 0 for any other name.
 func AsideIno(name string) Ino { return volume.AsideIno(name) }
 
-// isAsideFor reports whether r's machine has renamed a file aside. A client follows a moved volume to another
-// server, so there its owner alone decides.
+// isAsideFor reports whether r's machine has renamed a file aside.
 func (in *inodeReader) isAsideFor(r *Request, ino Ino) bool {
 	a, ok := in.View.Aside(ino)
-	if _, owner, _ := strings.Cut(a.Machine, " "); !ok || owner != r.machine.owner {
-		return false
-	}
-	return in.migrants.moveStep.Load() > 0 || a.Machine == r.machine.String()
+	return ok && a.Machine == r.machine.String()
 }
 
 // admitChange fails with ESTALE if f has no name, and r's caller is not known to have it open. If f loses

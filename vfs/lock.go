@@ -148,9 +148,6 @@ func (s *System) releaseInMounts(ctx context.Context, client uint64) error {
 			return err
 		}
 		s.cfg.FrontEnd.Releasing(m.ID, client)
-		if err := m.delistMigrant(r, client); err != nil {
-			return err
-		}
 		for m.View.HasClient(client) {
 			body, err := m.proposer.propose(r, volume.ReleaseClient{Client: client})
 			if err != nil {

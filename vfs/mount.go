@@ -40,7 +40,6 @@ type mount struct {
 	drops    *dropQueue
 	closes   *closeQueue
 	notifier *notifier
-	migrants migrantCache
 
 	// Seals.
 	sealed    *sealLease
@@ -90,7 +89,6 @@ func newMount(s *System, v Mount) *mount {
 		wake: wait.NewSignal(), refs: map[volume.StateRef]struct{}{},
 	}
 	m.notifier = newNotifier(e, m.opens, &s.watchers)
-	m.migrants.moveStep.Store(v.MoveStep)
 
 	m.sealed = &sealLease{env: e, replica: m.replica, proposer: m.proposer, wake: wait.NewSignal()}
 	m.steps = &stepTable{env: e, replica: m.replica, proposer: m.proposer}
@@ -107,7 +105,7 @@ func newMount(s *System, v Mount) *mount {
 		wake: wait.NewSignal(), warned: wait.NewSignal(), overSoft: make(chan Quota, softLimitBurst), logRate: rate.NewLimiter(1, softLimitBurst),
 	}
 
-	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops, migrants: &m.migrants}
+	m.inodes = &inodeReader{env: e, replica: m.replica, mirror: m.mirror, sealed: m.sealed, opens: m.opens, drops: m.drops}
 	m.names = &namespace{env: e, replica: m.replica, inodes: m.inodes, queues: s.queues, parents: s.siblings.parents}
 	m.loader = &blobLoader{env: e, cache: s.cache, gates: &s.gates, queues: s.queues}
 	m.prefetcher = &prefetcher{env: e, replica: m.replica, loader: m.loader, cache: s.cache, siblings: &s.siblings}

@@ -3,7 +3,6 @@ package vfs
 import (
 	"context"
 	"slices"
-	"time"
 )
 
 // Suspend marks a volume that is changing pools, or ends that. Protocols delay the requests for a
@@ -12,9 +11,6 @@ import (
 func (s *System) Suspend(id VolumeID, suspended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if suspended && !s.Suspended(id) {
-		s.switched.Store(int64(s.cfg.Now()))
-	}
 	var ids []VolumeID
 	if old := s.suspended.Load(); old != nil {
 		ids = slices.DeleteFunc(slices.Clone(*old), func(other VolumeID) bool { return other == id })
@@ -33,14 +29,6 @@ func (s *System) Suspend(id VolumeID, suspended bool) {
 func (s *System) Suspended(id VolumeID) bool {
 	ids := s.suspended.Load()
 	return ids != nil && slices.Contains(*ids, id)
-}
-
-// briefSuspension is how long a suspension lasts at most, unless a node or a group has failed.
-const briefSuspension = 5 * time.Second
-
-// Switching implements ReferralFS.
-func (s *System) Switching() bool {
-	return s.suspended.Load() != nil && time.Duration(int64(s.cfg.Now())-s.switched.Load()) < briefSuspension
 }
 
 // FlushVolume deletes the states of a volume that are queued for deletion. If

@@ -41,7 +41,6 @@ type System struct {
 	ending    map[VolumeID]*ending // each volume's last unmounted mount
 
 	suspended atomic.Pointer[[]VolumeID] // see Suspend; nil if there are none
-	switched  atomic.Int64               // when the latest suspension began, by Config.Now
 }
 
 var _ FS = (*System)(nil)

@@ -45,7 +45,7 @@ func (s *System) release(ctx context.Context, d *Deleted, b fsm.Body) error {
 	return d.Group.WaitApplied(ctx, index)
 }
 
-// Mount starts to serve a volume. It only notes the MoveStep if the volume is already mounted,
+// Mount starts to serve a volume. It does nothing if the volume is already mounted,
 // unless it has been deleted and restored since.
 func (s *System) Mount(v Mount) {
 	s.mu.Lock()
@@ -54,7 +54,6 @@ func (s *System) Mount(v Mount) {
 		return
 	}
 	if was := (*s.mounts.Load())[v.ID]; was != nil && was.Changes == v.Changes {
-		was.migrants.moveStep.Store(v.MoveStep)
 		return
 	} else if was != nil {
 		s.unmount(v.ID, unmounted{changes: v.Changes})

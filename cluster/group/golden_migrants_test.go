@@ -29,7 +29,11 @@ func migrantCommands() [][]byte {
 
 func describeMigrants(m *fsm.Machine) string {
 	v := volume.View{Reader: m.Reader()}
-	text := describeVolumeV2(m) + fmt.Sprintf("migrants %v\n", v.Migrants())
+	former := map[uint64][]uint64{}
+	for _, e := range v.Migrants() {
+		former[e.ID] = append(former[e.ID], e.Former)
+	}
+	text := describeVolumeV2(m) + fmt.Sprintf("migrants %v\n", former)
 	for _, client := range []uint64{70, 71, volume.MigrantID(1)} {
 		v.ClientStates(client, func(ino cluster.Ino, _ *volume.State) bool {
 			text += fmt.Sprintf("client %d has inode %d open\n", client, ino)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/meter"
 )
 
@@ -285,12 +284,8 @@ func (n *Node) OnExpire(fn func(ctx context.Context, clientID uint64) bool) (can
 // ExpireClient asks the node that serves a client's identity to expire the client if its lease
 // has lapsed. It is used when another client's request conflicts with that client's state
 // (courtesy locks, RFC 8881 §8.4.2.4). It reports whether the client is gone, and returns EAGAIN
-// if the identity is not being served or its node does not respond. A migrant is gone once all
-// leases of its client are.
+// if the identity is not being served or its node does not respond.
 func (n *Node) ExpireClient(ctx context.Context, clientID uint64) (bool, error) {
-	if volume.IsMigrant(clientID) {
-		return n.mover.expireMigrant(ctx, n.Volumes(), clientID)
-	}
 	return n.front.ExpireClient(ctx, clientID)
 }
 

@@ -94,6 +94,6 @@
 // # Moves between pools
 //
 // When a volume moves, the new pool's nodes join its group as non-voters (cluster/member/move.go). At the
-// switch, both pools hold requests until every old writer is fenced. Only then does the old pool answer
-// NFS4ERR_MOVED. The opens and locks of NFSv4.1 and 4.2 follow the volume (nfsd/state/migrant.go).
+// switch, both pools hold requests until every old writer is fenced. The leader then releases all opens and
+// locks, and the new pool begins to serve. No client's state follows the volume.
 package member

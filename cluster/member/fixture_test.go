@@ -45,7 +45,6 @@ func startNode(t *testing.T, name cluster.NodeID, dir, addr string, options ...f
 		Stores: func() []StoreReport { return []StoreReport{{UUID: n.store, Capacity: 1 << 30, Full: n.full.Load()}} },
 		Busy:   func() bool { return false }, HookFaults: func() HookFaults { return nil }, Crashes: func() int { return 0 },
 		RDMA: func() (none RDMAState) { return none }, LostAfter: func() time.Duration { return math.MaxInt64 },
-		MigrantOf:        func(cluster.ClientRecord) (uint64, bool) { return 0, false },
 		PeerAtRisk:       func(cluster.ClientRecord) string { return "" },
 		NameHolder:       func(registry.View, *Volume, uint64) string { return "a client" },
 		Releasing:        func(registry.View, *Volume, uint64) {},

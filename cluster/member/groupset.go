@@ -312,7 +312,6 @@ type Volume struct {
 	open    context.Context // ends when the replica is deleted, before its group closes
 	end     context.CancelFunc
 	backoff reconcileBackoff // owned by reconcileLoop
-	swept   sweepTimes       // owned by reconcileLoop
 	foreign atomic.Bool      // another pool serves the volume
 	moving  atomic.Bool      // the mover is at work
 	stalled atomic.Pointer[moveStall]

@@ -7,13 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/event"
 	"github.com/hawserfs/hawser/internal/mutation"
 	"github.com/hawserfs/hawser/internal/wait"
@@ -24,18 +22,13 @@ import (
 //
 //   - Copying: the reconcile loop adds the target pool's nodes to the group. Once they are current,
 //     the old front-ends recall their delegations and end their asynchronous copies, and the move
-//     waits until no client holds a lock that cannot follow, and none could hang or crash.
+//     waits until no client holds a lock, or has a mount that would become stale.
 //   - Switching: the old front-ends delay new requests, finish the others and delete their queued
-//     states. If that fails, or a client has taken such a lock meanwhile, the move returns to copying.
-//     The new front-ends delay requests too, so that no client begins to follow an earlier move away from them.
+//     states. If that fails, or a client has taken a lock meanwhile, the move returns to copying.
 //   - Fencing: the old front-ends unmount the volume. The leader fences all writers, so that a
-//     front-end that did not answer can change nothing any more. It then passes the clients' state to
-//     their migrants (move_clients.go), and releases the rest. The new front-ends still delay
-//     requests, so that none refers a client back.
+//     front-end that did not answer can change nothing any more. It then releases the state that
+//     clients have left. The new front-ends delay requests, so that none refers a client back.
 //   - Finishing: the new pool serves. The reconcile loop moves the votes, and removes the old nodes.
-//
-// Delegations do not move. The new pool has no record of read delegations, and Linux 7.2 crashes if
-// an unmount returns a delegation and is referred to another server.
 type mover struct {
 	*env
 	groups   *groupSet
@@ -45,8 +38,6 @@ type mover struct {
 	metadata *Metadata
 	failover *failover
 	peers    *peerHealth
-
-	leases atomic.Pointer[leaseIndex] // the latest
 }
 
 const (
@@ -64,8 +55,6 @@ type ClientState struct {
 	Delegations   int `json:"delegations,omitempty"`
 	Copies        int `json:"copies,omitempty"`         // asynchronous, from or to the volume
 	SnapshotLocks int `json:"snapshot_locks,omitempty"` // the volume does not record these
-
-	Follower string `json:"follower,omitempty"` // names a client of the target pool that is following the previous move
 }
 
 // Add adds the counts of other to s.
@@ -73,7 +62,6 @@ func (s *ClientState) Add(other ClientState) {
 	s.Delegations += other.Delegations
 	s.Copies += other.Copies
 	s.SnapshotLocks += other.SnapshotLocks
-	s.Follower = max(s.Follower, other.Follower)
 }
 
 // obstacle returns the reason why s delays a move, or "".
@@ -81,9 +69,6 @@ func (s ClientState) obstacle(m registry.Move) string {
 	switch {
 	case s.Delegations > 0 && mutation.MoveAwaitsDelegations.Holds():
 		return fmt.Sprintf("clients have yet to return %d delegations", s.Delegations)
-	case s.Follower != "": // also with Force, which any Linux client of the pool makes necessary
-		return s.Follower + " may still be following the previous move, and its mount could fail: " +
-			"wait for its next request, or for ten minutes if it is down"
 	case s.Copies > 0:
 		return fmt.Sprintf("%d server-side copies have yet to end, or to be acknowledged by their clients", s.Copies)
 	case s.SnapshotLocks > 0 && !m.Force:
@@ -203,7 +188,7 @@ func (mv *mover) quiesce(ctx context.Context, v *Volume, info registry.Volume) e
 	return nil
 }
 
-// evict ends or hands over everything that the old pool has in the volume.
+// evict ends everything that the old pool has in the volume.
 func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) error {
 	if _, err := mv.prepare(ctx, info, info.Move.From, info.Move.To); err != nil {
 		mv.log.Warn("some front-ends did not confirm the switch of a volume; fencing them", "volume", info.Name, "err", err)
@@ -216,7 +201,7 @@ func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) err
 		if mutation.MoveFences.Broken() {
 			writers = nil
 		}
-		clients, delisted := identifiedClients(v, volume.MaxMigrants), delistedHolders(v)
+		clients := clientsWithState(v)
 		// If another leader has completed this phase, these may belong to the new pool.
 		r, err := mv.groups.RegistryAt(ctx)
 		if err != nil {
@@ -231,19 +216,7 @@ func (mv *mover) evict(ctx context.Context, v *Volume, info registry.Volume) err
 			}
 			continue // they may have added state until now
 		}
-		migrants := mv.poolMigrants(r, info.Move.From)
-		if _, open := r.Volume(info.ID); !open {
-			return cluster.ECONFLICT // the node is stopping, and has read no records
-		}
-		if err := v.releaseClients(ctx, delisted); err != nil {
-			return err
-		}
-		if err := v.listMigrants(ctx, migrants); err != nil || len(clients) == 0 {
-			return err
-		}
-		if err := v.handOver(ctx, clients, migrants); err != nil {
-			return err
-		}
+		return v.releaseClients(ctx, clients)
 	}
 }
 
@@ -285,8 +258,13 @@ func (mv *mover) prepare(ctx context.Context, info registry.Volume, pools ...str
 }
 
 func (mv *mover) servePrepare(ctx context.Context, q prepareRequest) (ClientState, error) {
-	if _, err := mv.groups.RegistryAt(ctx); err != nil {
+	r, err := mv.groups.RegistryAt(ctx)
+	if err != nil {
 		return ClientState{}, err
+	}
+	// The volume's leader may run release 0.8, which does not know this obstacle.
+	if info, _ := r.Volume(q.Volume); info.Move.Undecided() && !canSwitch(r) {
+		return ClientState{}, cluster.EAGAIN.Errorf("%s", obstacleUpgrade)
 	}
 	// A front-end that starts later reads the phase before it serves.
 	if fn := latest(&mv.front.mu, &mv.front.move); fn != nil {

@@ -21,12 +21,11 @@ import (
 
 // MoveVolume starts to move a volume's metadata to another pool, and returns at once. If the volume
 // is already moving there, it only sets force. Without force, the move waits until no client holds a
-// lock that cannot follow, and none could hang or crash. It returns the errors of CheckMove.
+// lock, or has a mount that would become stale. It returns the errors of CheckMove.
 func (n *Node) MoveVolume(ctx context.Context, id cluster.VolumeID, pool string, force bool) error {
 	return n.mover.change(ctx, id, func(r registry.View, info registry.Volume) (*registry.MoveVolume, error) {
-		undecided := info.Move.Phase == registry.MoveCopying || info.Move.Phase == registry.MoveSwitching
 		err := CheckMove(r, info, pool)
-		if err == nil && (info.Move.Phase == registry.MoveNone && info.Pool != pool || undecided && info.Move.Force != force) {
+		if err == nil && (info.Move.Phase == registry.MoveNone && info.Pool != pool || info.Move.Undecided() && info.Move.Force != force) {
 			return &registry.MoveVolume{Phase: registry.MoveCopying, To: pool, Force: force}, nil
 		}
 		return nil, err
@@ -39,7 +38,7 @@ func (n *Node) CancelMove(ctx context.Context, id cluster.VolumeID) error {
 	proposed := false
 	return n.mover.change(ctx, id, func(_ registry.View, info registry.Volume) (*registry.MoveVolume, error) {
 		switch m := info.Move; {
-		case m.Phase == registry.MoveCopying || m.Phase == registry.MoveSwitching:
+		case m.Undecided():
 			proposed = true
 			return &registry.MoveVolume{Phase: registry.MoveFinishing}, nil
 		case proposed && m.Phase == registry.MoveFinishing && info.Pool == n.Pool():
@@ -82,6 +81,8 @@ func CheckMove(r registry.View, info registry.Volume, pool string) error {
 	case info.Move.Phase != registry.MoveNone && info.Move.To != pool:
 		return cluster.ECONFLICT.Errorf("volume %s is moving to pool %s: wait for that, or run `hawser volume move cancel %[1]s`", info.Name, registry.PoolTitle(info.Move.To))
 	case info.Move.Phase != registry.MoveNone || info.Pool == pool:
+	case !canSwitch(r):
+		return cluster.EVERSION.Errorf("%s", obstacleUpgrade)
 	case !exists:
 		return cluster.ENOENT.Errorf("there is no pool %s: `hawser pool list` lists them", name)
 	case p.Count(registry.RoleMeta) == 0 || p.Count(registry.RoleNFS) == 0:
@@ -90,12 +91,17 @@ func CheckMove(r registry.View, info registry.Volume, pool string) error {
 	return nil
 }
 
+// canSwitch reports whether a volume may change pools. A node of release 0.8 would expect the clients' locks to follow
+// the volume, and would send Linux after it.
+func canSwitch(r registry.View) bool { return r.Level() >= cluster.Level12 }
+
 // The obstacles that the code tells apart.
 const (
 	obstacleCopying = "the new replicas are being filled"
-	obstacleLocks   = "clients hold locks or write delegations that cannot follow the volume: wait until they release them (see `hawser locks list`), or repeat the command with --force, which breaks the locks"
+	obstacleUpgrade = "no volume can move during an upgrade: upgrade all nodes, and run `hawser upgrade finish`"
+	obstacleLocks   = "clients hold locks or write delegations: wait until they release them (see `hawser locks list`), or repeat the command with --force, which breaks the locks"
 	obstacleGrace   = "the clients of its pool are reclaiming their locks after a recovery: wait until that grace period has ended, or repeat the command with --force, which breaks the locks"
-	obstacleOpens   = "NFSv4.0 or TLS clients have files open that they could not open again, because those are removed or read-only: wait until they close them, or repeat the command with --force, after which their I/O fails"
+	obstacleOpens   = "clients have files open that they could not open again, because those are removed or read-only: wait until they close them, or repeat the command with --force, after which their I/O fails"
 )
 
 // obstacle returns the reason why a move cannot leave its phase, as far as the cluster's state shows
@@ -112,6 +118,9 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 	nodes, target := r.Nodes(), registry.PoolTitle(info.Move.To)
 	if info.Move.Phase == registry.MoveFinishing {
 		return leavingNode(nodes, members, info.Pool, mv.health.healthyView())
+	}
+	if info.Move.Undecided() && !canSwitch(r) {
+		return obstacleUpgrade
 	}
 	holders, err := mv.metadata.holders(nodes, info.Move.To)
 	if err != nil {
@@ -147,7 +156,7 @@ func (mv *mover) obstacle(v *Volume, info registry.Volume) string {
 // maxNamedHosts bounds the addresses in an obstacle.
 const maxNamedHosts = 10
 
-// mountsAtRisk returns an obstacle that names the clients which a move could hang or crash, or "".
+// mountsAtRisk returns an obstacle that names the clients whose mounts a move could make stale, or "".
 func (mv *mover) mountsAtRisk(r registry.View, info registry.Volume) string {
 	var hosts []string
 	for _, id := range r.Identities() {
@@ -168,7 +177,7 @@ func (mv *mover) mountsAtRisk(r registry.View, info registry.Volume) string {
 	if more := len(hosts) - maxNamedHosts; more > 0 {
 		hosts = append(hosts[:maxNamedHosts], fmt.Sprintf("and %d more", more))
 	}
-	return fmt.Sprintf("NFSv4 clients may have the volume mounted (%s), and could hang or crash: unmount all volumes of pool %s there, "+
+	return fmt.Sprintf("NFSv4 clients may have the volume mounted (%s), and would get \"stale file handle\": unmount all volumes of pool %s there, "+
 		"or repeat the command with --force once you know that they have unmounted this one", strings.Join(hosts, ", "), registry.PoolTitle(info.Pool))
 }
 

@@ -102,12 +102,8 @@ type Config struct {
 	Failback bool
 	// FailbackIfNew turns Failback on in a cluster that was created at feature level 10 or later.
 	FailbackIfNew bool
-	// MigrantOf returns the migrant (see volume.MigrantID) of the client that a record describes, or 0
-	// if its state cannot follow a volume. A move waits for the client's locks unless it is known that it
-	// follows.
-	MigrantOf func(cluster.ClientRecord) (id uint64, follows bool)
 	// PeerAtRisk returns the address of the client that a record describes if the move of a volume out of its pool
-	// could hang or crash it, and otherwise "".
+	// could make its file handles stale, and otherwise "".
 	PeerAtRisk func(cluster.ClientRecord) string
 	// NameHolder names a client with state in a volume, for an administrator.
 	NameHolder func(r registry.View, v *Volume, client uint64) string

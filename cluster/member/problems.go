@@ -56,7 +56,6 @@ func (n *Node) diagnose(s *Status, r registry.View, t table) problem.List {
 	d.gracePeriods()
 	d.findings()
 	d.moves()
-	d.movedLocks()
 	return d.List
 }
 

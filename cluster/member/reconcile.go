@@ -80,7 +80,7 @@ func (n *Node) leadVolume(v *Volume) error {
 		n.membership.reconcile(v.Group, r),
 		n.failover.fence(v, r),
 		n.failover.evictOtherPools(v, r),
-		n.mover.sweep(v),
+		n.mover.releaseMigrants(v),
 		n.lifecycle.releaseDeleted(v),
 	)
 	n.mover.start(v)

@@ -20,12 +20,11 @@ func (in *recoveryIntent) hasGrace() bool { return in.Generation > 0 || in.Sourc
 // because their clients may have released them since. Each lock leaves a note (see volume.NoteClient).
 //
 // The NFSv4 opens of files without a name stay, and keep those files until the grace period has ended. So do the plain
-// opens of locked files, which entitle their clients to a reclaim whatever the files' permissions are now. All state
-// of migrants stays too: their clients may not know yet that this pool has the volume, and would reclaim nothing.
+// opens of locked files, which entitle their clients to a reclaim whatever the files' permissions are now.
 func dropLockState(v volume.View) (commands []fsm.Body) {
 	var refs []volume.StateRef
 	for client, ok := v.AnyClient(); ok; client, ok = v.NextClient(client + 1) {
-		if volume.IsMigrant(client) || client == volume.NoteClient {
+		if client == volume.NoteClient {
 			continue
 		}
 		locked := map[cluster.Ino]bool{}
@@ -43,9 +42,6 @@ func dropLockState(v volume.View) (commands []fsm.Body) {
 		})
 	}
 	for l, note := range v.LocksWithNotes {
-		if volume.IsMigrant(l.Client) {
-			continue
-		}
 		file := volume.FileStates{Ino: l.Ino, States: []volume.State{note}}
 		commands = append(commands, volume.PutStates{Files: []volume.FileStates{file}})
 		commands = append(commands, volume.Unlock{Ino: l.Ino, Owner: l.Owner, Start: l.Start, End: l.End})

@@ -31,7 +31,7 @@ const (
 
 	ServiceLookups Service = 97 // the answers that the sender has had from DNS and the user database
 
-	ServiceStrayCall Service = 61 // an NFS request that came to another pool than that of its session
+	// Release 0.8 calls service 61, so that number must not be reused while it can be a peer.
 
 	ServiceSettleOpens Service = 89 // whether a client has closed a file whose record is still there
 

@@ -508,16 +508,6 @@ var kinds = map[Kind]definition{
 		meaning: "The volume's move to another pool is waiting, for example for a node or a client.",
 		remedy:  "Remove the cause that the problem names, or end the move of volume {} with `hawser volume move cancel`.",
 	},
-	MovedLocksStranded: {
-		subject: "volume", runbook: "volumes.md#open-files-and-locks",
-		meaning: "The volume has moved with locks that their clients can no longer release.",
-		remedy:  "End those clients' programs with locks in volume {}, and then release the locks with `hawser locks break CLIENT`.",
-	},
-	MovedLocksHeld: {
-		subject: "volume", runbook: "volumes.md#open-files-and-locks",
-		meaning: "The volume has moved with locks that cannot expire while the nodes of its old pool are down.",
-		remedy:  "Start the nodes of the pool that volume {} has left. If a client named is down, release its locks with `hawser locks break CLIENT`.",
-	},
 	VolumeMissed: {
 		subject: "node", runbook: "recovery.md#recovering-a-cluster-with-pools",
 		meaning: "The cluster was recovered without a volume of which the node keeps a replica.",

@@ -132,12 +132,9 @@ const (
 	VolumeOrphaned Kind = "volume-orphaned" // the subject is a volume that has had no replica since a recovery
 	MoveBlocked    Kind = "move-blocked"    // the subject is a volume
 
-	MovedLocksStranded Kind = "moved-locks-stranded" // the subject is a volume
-
-	MovedLocksHeld Kind = "moved-locks-held" // the subject is a volume
-	VolumeMissed   Kind = "volume-missed"    // the subject is a node that keeps a replica of a volume that a recovery has missed
-	GracePeriod    Kind = "grace-period"     // the subject is a pool whose clients reclaim their locks after a recovery
-	JunctionLost   Kind = "junction-lost"    // the subject is the path of a junction whose directory a recovery has lost
+	VolumeMissed Kind = "volume-missed" // the subject is a node that keeps a replica of a volume that a recovery has missed
+	GracePeriod  Kind = "grace-period"  // the subject is a pool whose clients reclaim their locks after a recovery
+	JunctionLost Kind = "junction-lost" // the subject is the path of a junction whose directory a recovery has lost
 )
 
 // Kinds whose subject is a recovered volume. Its garbage collection is held.

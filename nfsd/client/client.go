@@ -44,10 +44,10 @@ type Options struct {
 	// NoRetry returns DELAY and GRACE to the caller instead of retrying.
 	NoRetry bool
 	// Stays says that the caller follows no volume that moves. Hawser then delays the moves of
-	// its pool's volumes, and names the client. Otherwise, see Client.Follow.
+	// its pool's volumes, and names the client. Otherwise the handles of a moved volume get MOVED.
 	Stays bool
-	// Follows says that the caller follows volumes that move, with File.MoveTo. Operations then return DELAY
-	// and GRACE, because the server may delay them until it does. A reclaim skips the files that have moved.
+	// Follows says that the caller follows volumes that move. Operations then return DELAY and GRACE,
+	// so that it can ask where their volume is.
 	Follows bool
 	// TLS requires RPC-with-TLS (RFC 9289) on every connection. Its ServerName
 	// defaults to the host of the server's address.

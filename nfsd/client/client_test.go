@@ -462,7 +462,7 @@ func BenchmarkRead4K(b *testing.B) {
 
 func BenchmarkGetattr(b *testing.B) {
 	benchIO(b, 0, 64, 2, func(ctx context.Context, f *File, _ uint64, _ []byte) error {
-		_, err := f.client().Getattr(ctx, f.fh)
+		_, err := f.c.Getattr(ctx, f.fh)
 		return err
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"strconv"
 	"sync"
-	"sync/atomic"
 
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/xdr"
@@ -15,7 +14,7 @@ import (
 
 // A File is an open file. Its methods can be called concurrently.
 type File struct {
-	c  atomic.Pointer[Client] // see MoveTo
+	c  *Client
 	fh FH
 
 	mu    sync.Mutex
@@ -25,8 +24,6 @@ type File struct {
 
 	delegation Delegation
 }
-
-func (f *File) client() *Client { return f.c.Load() }
 
 // FH returns the file's handle.
 func (f *File) FH() FH { return f.fh }
@@ -92,8 +89,7 @@ func (c *Client) open(ctx context.Context, at FH, name string, how OpenHow) (*Fi
 		// Decline delegations unless the caller has asked for one.
 		how.Access = max(how.Access, proto.ShareAccessRead) | proto.ShareAccessWantNoDeleg
 	}
-	f := &File{how: how, locks: make(map[string]*lockState)}
-	f.c.Store(c)
+	f := &File{c: c, how: how, locks: make(map[string]*lockState)}
 	var a Attrs
 	open := c.open41
 	if c.opt.V40 {
@@ -157,24 +153,22 @@ func getOpenHead(d *xdr.Decoder) (s Stateid, flags uint32) {
 // Close closes the file.
 func (f *File) Close(ctx context.Context) error {
 	var err error
-	if f.client().opt.V40 {
+	if f.c.opt.V40 {
 		err = f.close40(ctx)
 	} else {
 		err = f.with(func(s Stateid) error {
-			return f.client().exec(ctx, NewCompound().PutFH(f.fh).Close(s))
+			return f.c.exec(ctx, NewCompound().PutFH(f.fh).Close(s))
 		})
 	}
 	if err == nil || outdated(err) {
-		f.forget()
+		f.Forget()
 	}
 	return err
 }
 
-// forget removes the file from those to reclaim.
-func (f *File) forget() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	c := f.client()
+// Forget gives up the file without telling the server, so that it is not reclaimed.
+func (f *File) Forget() {
+	c := f.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.files, f)
@@ -184,7 +178,7 @@ func (f *File) forget() {
 // and whether that is the end of the file.
 func (f *File) Read(ctx context.Context, off uint64, p []byte) (n int, eof bool, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.client().query(ctx, NewCompound().PutFH(f.fh).Read(s, off, len(p)), func(d *xdr.Decoder) {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Read(s, off, len(p)), func(d *xdr.Decoder) {
 			eof = d.Bool()
 			n = copy(p, d.Opaque(len(p)))
 		})
@@ -195,7 +189,7 @@ func (f *File) Read(ctx context.Context, off uint64, p []byte) (n int, eof bool,
 // ReadDiscard reads n bytes at off in one READ, and discards them.
 func (f *File) ReadDiscard(ctx context.Context, off uint64, n int) (got int, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.client().query(ctx, NewCompound().PutFH(f.fh).Read(s, off, n), func(d *xdr.Decoder) {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Read(s, off, n), func(d *xdr.Decoder) {
 			d.Bool()
 			got = len(d.Opaque(n))
 		})
@@ -208,7 +202,7 @@ func (f *File) ReadAll(ctx context.Context) ([]byte, error) {
 	var all []byte
 	for {
 		at := len(all)
-		all = append(all, make([]byte, f.client().opt.MaxIO)...)
+		all = append(all, make([]byte, f.c.opt.MaxIO)...)
 		n, eof, err := f.Read(ctx, uint64(at), all[at:])
 		all = all[:at+n]
 		if err != nil || eof {
@@ -230,7 +224,7 @@ type Written struct {
 // Write writes p at off, in one WRITE.
 func (f *File) Write(ctx context.Context, off uint64, p []byte, stable uint32) (w Written, err error) {
 	err = f.with(func(s Stateid) error {
-		return f.client().query(ctx, NewCompound().PutFH(f.fh).Write(s, off, p, stable), func(d *xdr.Decoder) {
+		return f.c.query(ctx, NewCompound().PutFH(f.fh).Write(s, off, p, stable), func(d *xdr.Decoder) {
 			w = Written{Count: int(d.Uint32()), Committed: d.Uint32(), Verifier: d.Uint64()}
 		})
 	})
@@ -240,7 +234,7 @@ func (f *File) Write(ctx context.Context, off uint64, p []byte, stable uint32) (
 // WriteAll writes p at off, stably, in as many WRITEs as it takes.
 func (f *File) WriteAll(ctx context.Context, off uint64, p []byte) error {
 	for len(p) > 0 {
-		w, err := f.Write(ctx, off, p[:min(len(p), f.client().opt.MaxIO)], proto.FileSync)
+		w, err := f.Write(ctx, off, p[:min(len(p), f.c.opt.MaxIO)], proto.FileSync)
 		if err != nil {
 			return err
 		}
@@ -255,14 +249,14 @@ func (f *File) WriteAll(ctx context.Context, off uint64, p []byte) error {
 
 // Commit makes what was written unstably durable, and returns the verifier.
 func (f *File) Commit(ctx context.Context) (verifier uint64, err error) {
-	err = f.client().query(ctx, NewCompound().PutFH(f.fh).Commit(0, 0), func(d *xdr.Decoder) { verifier = d.Uint64() })
+	err = f.c.query(ctx, NewCompound().PutFH(f.fh).Commit(0, 0), func(d *xdr.Decoder) { verifier = d.Uint64() })
 	return verifier, err
 }
 
 // Truncate sets the size.
 func (f *File) Truncate(ctx context.Context, size uint64) error {
 	return f.with(func(s Stateid) error {
-		return f.client().Setattr(ctx, f.fh, s, &SetAttr{Size: &size})
+		return f.c.Setattr(ctx, f.fh, s, &SetAttr{Size: &size})
 	})
 }
 
@@ -283,7 +277,7 @@ func (f *File) space(ctx context.Context, op proto.Op, off, n uint64) error {
 		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint64(n)
-		return f.client().exec(ctx, ops)
+		return f.c.exec(ctx, ops)
 	})
 }
 
@@ -295,7 +289,7 @@ func (f *File) Seek(ctx context.Context, off uint64, what uint32) (at uint64, eo
 		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint32(what)
-		return f.client().query(ctx, ops, func(d *xdr.Decoder) { eof, at = d.Bool(), d.Uint64() })
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) { eof, at = d.Bool(), d.Uint64() })
 	})
 	return at, eof, err
 }
@@ -310,7 +304,7 @@ func (f *File) Clone(ctx context.Context, off uint64, src *File, srcOff, n uint6
 		e.Uint64(srcOff)
 		e.Uint64(off)
 		e.Uint64(n)
-		return f.client().exec(ctx, ops)
+		return f.c.exec(ctx, ops)
 	})
 }
 

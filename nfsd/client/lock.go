@@ -54,7 +54,7 @@ type lockState struct {
 
 // Lock locks a range for an owner without waiting. A conflict yields a *Denied.
 func (f *File) Lock(ctx context.Context, owner string, l Range) error {
-	if f.client().opt.V40 {
+	if f.c.opt.V40 {
 		s, err := f.lock40(ctx, owner, l)
 		if err == nil {
 			f.locked(owner, s, l)
@@ -63,8 +63,8 @@ func (f *File) Lock(ctx context.Context, owner string, l Range) error {
 	}
 	return f.with(func(open Stateid) error {
 		lock := f.lockStateid(owner)
-		ops := NewCompound().PutFH(f.fh).Lock(f.client().ID(), &l, open, lock, []byte(owner), false)
-		return f.client().run(ctx, ops, func(r *Results) error {
+		ops := NewCompound().PutFH(f.fh).Lock(f.c.ID(), &l, open, lock, []byte(owner), false)
+		return f.c.run(ctx, ops, func(r *Results) error {
 			s, err := lockResult(r)
 			if err == nil {
 				f.locked(owner, s, l)
@@ -87,7 +87,7 @@ func (f *File) LockWait(ctx context.Context, owner string, l Range) error {
 	case proto.WriteLt:
 		want.Type = proto.WritewLt
 	}
-	told, done := f.client().cb.wait(f.fh, owner)
+	told, done := f.c.cb.wait(f.fh, owner)
 	defer done()
 	t := time.NewTicker(pollLock)
 	defer t.Stop()
@@ -152,7 +152,7 @@ func (f *File) Unlock(ctx context.Context, owner string, l Range) error {
 		if lock == nil {
 			return fmt.Errorf("nfs: lock-owner %q holds no locks", owner)
 		}
-		if f.client().opt.V40 {
+		if f.c.opt.V40 {
 			s, err := f.unlock40(ctx, owner, l, *lock)
 			if err == nil {
 				f.released(owner, s, l)
@@ -160,7 +160,7 @@ func (f *File) Unlock(ctx context.Context, owner string, l Range) error {
 			return err
 		}
 		ops := NewCompound().PutFH(f.fh).Unlock(&l, *lock)
-		return f.client().query(ctx, ops, func(d *xdr.Decoder) { f.released(owner, GetStateid(d), l) })
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) { f.released(owner, GetStateid(d), l) })
 	})
 }
 
@@ -237,10 +237,9 @@ func (c *Client) reclaim(ctx context.Context, s *session) error {
 		err := f.reclaim(ctx, c, s)
 		switch {
 		case err == nil:
-		case c.opt.Follows && errors.Is(err, proto.ErrMoved): // its state is at the volume's new server
-		case errors.Is(err, proto.ErrStale), errors.Is(err, proto.ErrNoGrace),
+		case errors.Is(err, proto.ErrStale), errors.Is(err, proto.ErrMoved), errors.Is(err, proto.ErrNoGrace),
 			errors.Is(err, proto.ErrReclaimBad), errors.Is(err, proto.ErrReclaimConflict):
-			f.forget() // its next use fails with BAD_STATEID
+			f.Forget() // its next use fails with BAD_STATEID
 		default:
 			return err
 		}
@@ -248,13 +247,10 @@ func (c *Client) reclaim(ctx context.Context, s *session) error {
 	return nil
 }
 
-// reclaim reclaims one file and its locks in a session of c, unless the file has left c.
+// reclaim reclaims one file and its locks in a session of c.
 func (f *File) reclaim(ctx context.Context, c *Client, s *session) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.client() != c {
-		return nil
-	}
 	how := OpenHow{Access: f.how.Access, Deny: f.how.Deny, Owner: f.how.Owner, Claim: proto.ClaimPrevious}
 	r, err := c.doOn(ctx, s, NewCompound().PutFH(f.fh).Open(c.ID(), "", &how))
 	if err != nil {

@@ -68,7 +68,7 @@ func (f *File) CopyRange(ctx context.Context, off uint64, src *File, srcOff, n u
 		e.Bool(true) // consecutive
 		e.Bool(synchronous)
 		e.Uint32(0) // no source servers: an intra-server copy
-		return f.client().query(ctx, ops, func(d *xdr.Decoder) {
+		return f.c.query(ctx, ops, func(d *xdr.Decoder) {
 			c = Copied{}
 			for range d.Count(1, 16) {
 				c.Copy = &Copying{f, GetStateid(d)}
@@ -84,7 +84,7 @@ func (c *Copying) Of(f *File) *Copying { return &Copying{f, c.id} }
 
 // Wait waits for the server's CB_OFFLOAD, and returns the result of the copy.
 func (c *Copying) Wait(ctx context.Context) (Offload, error) {
-	s := c.f.client().cb
+	s := c.f.c.cb
 	for {
 		s.mu.Lock()
 		o, ok := s.offloads[c.id]
@@ -107,7 +107,7 @@ func (c *Copying) Wait(ctx context.Context) (Offload, error) {
 func (c *Copying) Status(ctx context.Context) (done uint64, ended bool, st proto.Status, err error) {
 	ops := NewCompound().PutFH(c.f.fh)
 	PutStateid(ops.Op(proto.OpOffloadStatus), c.id)
-	err = c.f.client().query(ctx, ops, func(d *xdr.Decoder) {
+	err = c.f.c.query(ctx, ops, func(d *xdr.Decoder) {
 		done = d.Uint64()
 		for range d.Count(1, 4) {
 			ended, st = true, proto.Status(d.Uint32())
@@ -120,5 +120,5 @@ func (c *Copying) Status(ctx context.Context) (done uint64, ended bool, st proto
 func (c *Copying) Cancel(ctx context.Context) error {
 	ops := NewCompound().PutFH(c.f.fh).Cached(true)
 	PutStateid(ops.Op(proto.OpOffloadCancel), c.id)
-	return c.f.client().exec(ctx, ops)
+	return c.f.c.exec(ctx, ops)
 }

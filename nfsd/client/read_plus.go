@@ -24,7 +24,7 @@ func (f *File) ReadPlus(ctx context.Context, off uint64, n int) (list []Content,
 		PutStateid(e, s)
 		e.Uint64(off)
 		e.Uint32(uint32(n))
-		return f.client().parseLast(ctx, ops, func(d *xdr.Decoder) error {
+		return f.c.parseLast(ctx, ops, func(d *xdr.Decoder) error {
 			eof = d.Bool()
 			for range d.Count(1<<16, 16) {
 				switch what := d.Uint32(); what {

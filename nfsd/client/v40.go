@@ -224,7 +224,7 @@ func (c *Client) open40(ctx context.Context, at FH, name string, f *File, a *Att
 
 // close40 closes the file.
 func (f *File) close40(ctx context.Context) error {
-	return f.client().numbered(ctx, f.client().owner40("open", f.how.Owner), func(seq uint32) *Compound {
+	return f.c.numbered(ctx, f.c.owner40("open", f.how.Owner), func(seq uint32) *Compound {
 		return NewCompound().PutFH(f.fh).CloseSeq(seq, f.Stateid())
 	}, func(r *Results) error {
 		_, err := r.OK(proto.OpPutfh, proto.OpClose)
@@ -239,17 +239,17 @@ func (f *File) lock40(ctx context.Context, name string, l Range) (s Stateid, err
 		s, err = lockResult(r)
 		return err
 	}
-	lo := f.client().owner40("lock", []byte(name))
+	lo := f.c.owner40("lock", []byte(name))
 	if held := f.lockStateid(name); held != nil {
-		err = f.client().numbered(ctx, lo, func(seq uint32) *Compound {
-			return NewCompound().PutFH(f.fh).LockSeq(f.client().ID(), &l, 0, Stateid{}, held, seq, nil, false)
+		err = f.c.numbered(ctx, lo, func(seq uint32) *Compound {
+			return NewCompound().PutFH(f.fh).LockSeq(f.c.ID(), &l, 0, Stateid{}, held, seq, nil, false)
 		}, take)
 		return s, err
 	}
 	lo.mu.Lock()
 	defer lo.mu.Unlock()
-	err = f.client().numbered(ctx, f.client().owner40("open", f.how.Owner), func(seq uint32) *Compound {
-		return NewCompound().PutFH(f.fh).LockSeq(f.client().ID(), &l, seq, f.Stateid(), nil, lo.seq, []byte(name), false)
+	err = f.c.numbered(ctx, f.c.owner40("open", f.how.Owner), func(seq uint32) *Compound {
+		return NewCompound().PutFH(f.fh).LockSeq(f.c.ID(), &l, seq, f.Stateid(), nil, lo.seq, []byte(name), false)
 	}, func(r *Results) error {
 		if SeqAdvances(r.Status) {
 			lo.seq++
@@ -261,7 +261,7 @@ func (f *File) lock40(ctx context.Context, name string, l Range) (s Stateid, err
 
 // unlock40 unlocks a range for an owner.
 func (f *File) unlock40(ctx context.Context, name string, l Range, held Stateid) (s Stateid, err error) {
-	err = f.client().numbered(ctx, f.client().owner40("lock", []byte(name)), func(seq uint32) *Compound {
+	err = f.c.numbered(ctx, f.c.owner40("lock", []byte(name)), func(seq uint32) *Compound {
 		return NewCompound().PutFH(f.fh).UnlockSeq(&l, seq, held)
 	}, func(r *Results) error {
 		d, err := r.OK(proto.OpPutfh, proto.OpLocku)

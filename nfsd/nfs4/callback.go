@@ -145,14 +145,6 @@ func (b *backChannel) unbind(conn *oncrpc.Conn) {
 	b.updateStatus()
 }
 
-// retire stops using the channel, without asking the client for another connection.
-func (b *backChannel) retire() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.conns, b.wanted = nil, false
-	b.updateStatus()
-}
-
 // conn returns the connection to use, or nil.
 func (b *backChannel) conn() *oncrpc.Conn {
 	b.mu.Lock()

@@ -73,8 +73,6 @@ func (w watcher) Unlocked(f vfs.File) { w.p.waiters.Released(lockwait.File(f)) }
 
 // Unmounted forgets what clients hold in a volume that was deleted or has moved.
 func (w watcher) Unmounted(id vfs.VolumeID) {
-	w.p.followers.forget(id)
-	w.p.state.NoteDeparture(id, w.p.cfg.Now())
 	w.p.state.DropVolume(id)
 }
 
@@ -129,14 +127,12 @@ func (p *Program) Tick(ctx context.Context, now cluster.Time) {
 	}
 	p.adopt(ctx)
 	p.recalls.Wake()
-	p.retryRecords(ctx)
 	p.release(ctx, again)
 	p.expire(ctx, p.state.Expire(now))
 	if p.cfg.Recovery != 0 && !p.cfg.Grace() {
 		p.expire(ctx, p.state.ExpireObsolete())
 	}
 	p.v40.tick(ctx, now)
-	p.followers.expire(now)
 }
 
 // maxEnded bounds the ended sessions for which Tick retries deleting the stored results.

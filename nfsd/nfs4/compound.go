@@ -27,11 +27,6 @@ func (p *Program) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptS
 		return oncrpc.Success
 	case proto.ProcCompound:
 		arrived := time.Since(lapEpoch)
-		p.awaitSwitch(call)
-		p.awaitStrays(call)
-		if p.relayStray(call, reply) {
-			return oncrpc.Success
-		}
 		return p.shared.Serve(call, func() (oncrpc.AcceptStat, exports.Pause) {
 			c := p.pool.Get().(*compound)
 			c.arrived = arrived
@@ -79,7 +74,6 @@ type compound struct {
 	weak         bool // the credential's flavor is not allowed
 	fresh        bool // a file was opened: its attributes are not withheld
 	repeatWhole  bool // the client must repeat the whole request; see failSequence
-	refusedStray bool // see admitTo
 	restoreTried bool // the operation has already tried to restore its stateid
 
 	// origin is the request's idempotency key in the file system. replay says that a previous
@@ -102,9 +96,8 @@ type compound struct {
 	repeatable bool // see makeRepeatable
 	postponed  bool // takePlaces has left it to shared.Identity.Postpone
 
-	statusFlags   uint32       // of SEQUENCE
-	statusFlagsAt xdr.Mark     // their offset in the reply
-	recognized    vfs.VolumeID // see recognize
+	statusFlags   uint32   // of SEQUENCE
+	statusFlagsAt xdr.Mark // their offset in the reply
 
 	handle [vfs.MaxHandle]byte
 	flat   func() []byte
@@ -183,7 +176,6 @@ func (c *compound) serve(call *oncrpc.Call, reply *xdr.Encoder) (stat oncrpc.Acc
 		return oncrpc.Success, c.pause, false
 	}
 	c.e.PutUint32At(count, c.index)
-	c.announceMoves()
 	c.postponeRebind()
 	if c.minor == 0 {
 		c.p.v40.end(c)
@@ -239,9 +231,6 @@ func (c *compound) operation(op proto.Op) proto.Status {
 	}
 	if st == proto.OK {
 		st = c.checkExport(op, o.flags)
-	}
-	if st == proto.OK && o.flags&needCur != 0 && c.at.Absent() == nil {
-		st = c.recognize(c.cur.Volume)
 	}
 	if st == proto.OK && c.layout != nil && o.flags&needCur != 0 {
 		st = c.checkDirectOp(op)

@@ -54,9 +54,6 @@ type Config struct {
 	// ReclaimLost is told of each lock that is reclaimed during a grace period, and is
 	// then refused or taken away because of another owner's lock.
 	ReclaimLost func(vfs.File, vfs.Lock)
-	// ReclaimMisdirected is told of each file in an absent volume that a Linux client
-	// tries to reclaim after a recovery. The client gives the file up, but its migrant keeps any locks.
-	ReclaimMisdirected func(ctx context.Context, f vfs.File, migrant uint64)
 	// Opens is the result of Program.Opens on the previous front-end after a graceful handoff,
 	// and otherwise nil.
 	Opens [][]byte
@@ -96,9 +93,6 @@ type Config struct {
 	// Moving reports whether a volume is about to move to another pool. Its files then get no
 	// delegations and no asynchronous copies.
 	Moving func(vfs.VolumeID) bool
-	// Relay passes on the requests that a client sends in another pool's session while it
-	// follows a volume.
-	Relay Relay
 	// HideACLs withholds the acl attribute and the NFSACL program from clients. Stored ACLs are still enforced.
 	HideACLs bool
 	// Flavors lists the flavors that clients may use, in order of preference. The default is
@@ -209,8 +203,6 @@ type Program struct {
 	probes  *pnfs.Probes
 	fences  layoutFences
 
-	followers followers
-
 	warnRefusal rate.Sometimes // limits the log of refused mounts
 
 	// records serializes the writes of each client's record. For files, see fileLock.
@@ -232,8 +224,7 @@ type Program struct {
 
 	settled func(context.Context) error // the result of FS.Inherit; set by Start
 
-	undropped  []droppedState // records of ended delegations, for dropLater
-	unrecorded []uint64       // clients, for retryRecords
+	undropped []droppedState // records of ended delegations, for dropLater
 }
 
 // New returns a Program. The caller must call Start before serving it, and keep Run running
@@ -289,15 +280,10 @@ const maxCached = 16 << 10
 
 // digest returns a lock-owner's id in the file system. It is equal on all nodes that serve the
 // identity, and differs between clients.
-func (p *Program) digest(client, owner string) vfs.LockOwner {
-	return digestAt(p.cfg.ServerOwner, client, owner)
-}
-
-// digestAt is Program.digest for any server.
-func digestAt(server, client, owner string) (d vfs.LockOwner) {
+func (p *Program) digest(client, owner string) (d vfs.LockOwner) {
 	h := sha256.New()
 	var n [8]byte
-	for _, s := range []string{server, client, owner} {
+	for _, s := range []string{p.cfg.ServerOwner, client, owner} {
 		binary.BigEndian.PutUint64(n[:], uint64(len(s)))
 		h.Write(n[:])
 		h.Write([]byte(s))

@@ -58,10 +58,6 @@ func (c *compound) enterHandle(h guard.Handle) proto.Status {
 		return proto.ErrDelay
 	}
 	st := c.enter(o, err)
-	if c.needsNewSession(st) {
-		c.repeatWhole = true
-		return proto.ErrBadsession
-	}
 	if st == proto.ErrStale && releases(c.following()) {
 		st = c.enter(guard.Object{Handle: h}, nil)
 		c.revoked = true

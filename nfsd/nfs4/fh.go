@@ -13,9 +13,6 @@ func (c *compound) putfh() proto.Status {
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
 	}
-	if c.refusedStray {
-		return proto.ErrDelay
-	}
 	if pnfs.IsHandle(h) {
 		return c.enterLayout(h)
 	}

@@ -38,27 +38,6 @@ func (fs *refusingFS) ClientStates(r *vfs.Request, client uint64, fn func(vfs.Fi
 	return fs.FS.ClientStates(r, client, fn)
 }
 
-func (fs *refusingFS) States(r *vfs.Request, f vfs.File) ([]vfs.State, error) {
-	if err := fs.refusal("States"); err != nil {
-		return nil, err
-	}
-	return fs.FS.States(r, f)
-}
-
-func (fs *refusingFS) StatesOf(r *vfs.Request, f vfs.File, client uint64) ([]vfs.State, error) {
-	if err := fs.refusal("States"); err != nil {
-		return nil, err
-	}
-	return fs.FS.StatesOf(r, f, client)
-}
-
-func (fs *refusingFS) Unlock(r *vfs.Request, f vfs.File, l vfs.Lock) error {
-	if err := fs.refusal("Unlock"); err != nil {
-		return err
-	}
-	return fs.FS.Unlock(r, f, l)
-}
-
 func (fs *refusingFS) PutState(r *vfs.Request, f vfs.File, s vfs.State) error {
 	if err := fs.refusal("PutState"); err != nil {
 		return err
@@ -137,8 +116,8 @@ func (p *plantedFile) wantLeft(client uint64, states, armed, locks []byte) {
 	}
 }
 
-// TestReturnDisarmsOnlyObstacles lets a client return in a grace period. Its delegation and the locks that it has
-// brought from another pool must go, and its open with a deny mode must lose its modes. Its other records must stay.
+// TestReturnDisarmsOnlyObstacles lets a client return in a grace period. Its delegation
+// must go, and its open with a deny mode must lose its modes. Its other records must stay.
 func TestReturnDisarmsOnlyObstacles(t *testing.T) {
 	p := newPlantedFile(t)
 	digest := p.r.p.digest(p.r.p.state.Client(p.old).LockName(), "native")
@@ -147,8 +126,6 @@ func TestReturnDisarmsOnlyObstacles(t *testing.T) {
 		2: {Kind: vfs.StateOpen, Access: proto.ShareAccessRead, Deny: proto.ShareDenyWrite, Owner: []byte("o")},
 		3: {Kind: vfs.StateDelegation},
 		4: {Kind: vfs.StateLock, Owner: lockOwnerOf(1, "native"), Digest: digest},
-		5: {Kind: vfs.StateLock, Owner: lockOwnerOf(1, "moved"), Digest: vfs.LockOwner{5}},
-		6: {Kind: vfs.StateLock, Owner: lockOwnerOf(1, ""), Digest: vfs.LockOwner{6}},
 		7: {Kind: vfs.StateLock, Digest: vfs.LockOwner{7}}, // its owner is unknown
 	} {
 		s.Client = p.old
@@ -158,8 +135,8 @@ func TestReturnDisarmsOnlyObstacles(t *testing.T) {
 	p.wantLeft(p.old, []byte{1, 2, 4, 7}, []byte{1}, []byte{4, 7})
 }
 
-// TestDisarmingFails lets the disarming of an obsolete client's lock and delegation fail. The failure must be returned, and
-// the lock must keep its state. Only a file that is gone is skipped. A client that has expired meanwhile is left alone.
+// TestDisarmingFails lets the disarming of an obsolete client's deny mode and delegation fail. The failure must be returned, and
+// the open must keep its modes. Only a file that is gone is skipped. A client that has expired meanwhile is left alone.
 func TestDisarmingFails(t *testing.T) {
 	for name, x := range map[string]struct {
 		refused refusedCall
@@ -167,14 +144,14 @@ func TestDisarmingFails(t *testing.T) {
 		want    error
 		left    []byte
 	}{
-		"the states cannot be read":   {refused: refusedCall{"ClientStates", cluster.EIO}, want: cluster.EIO, left: []byte{1, 2}},
-		"the lock cannot be released": {refused: refusedCall{"Unlock", cluster.EIO}, want: cluster.EIO, left: []byte{1, 2}},
-		"the file is gone":            {refused: refusedCall{"Unlock", cluster.ESTALE}, left: []byte{1}},
-		"the client has expired":      {expired: true, left: []byte{1, 2}},
+		"the states cannot be read":  {refused: refusedCall{"ClientStates", cluster.EIO}, want: cluster.EIO, left: []byte{1, 2}},
+		"the open cannot be changed": {refused: refusedCall{"PutState", cluster.EIO}, want: cluster.EIO, left: []byte{1, 2}},
+		"the file is gone":           {refused: refusedCall{"PutState", cluster.ESTALE}, left: []byte{1}},
+		"the client has expired":     {expired: true, left: []byte{1, 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPlantedFile(t)
-			p.plant(1, vfs.State{Kind: vfs.StateLock, Client: p.old, Owner: lockOwnerOf(9, "moved"), Digest: vfs.LockOwner{1}})
+			p.plant(1, vfs.State{Kind: vfs.StateOpen, Client: p.old, Access: proto.ShareAccessRead, Deny: proto.ShareDenyWrite})
 			p.plant(2, vfs.State{Kind: vfs.StateDelegation, Client: p.old})
 			if x.expired {
 				p.r.p.state.ExpireObsolete()
@@ -183,115 +160,7 @@ func TestDisarmingFails(t *testing.T) {
 			if err := p.r.p.clearForReclaim(t.Context(), p.old); !errors.Is(err, x.want) {
 				t.Errorf("got %v, want %v", err, x.want)
 			}
-			p.wantLeft(p.old, x.left, nil, []byte{1})
+			p.wantLeft(p.old, x.left, []byte{1}, nil)
 		})
 	}
-}
-
-// TestDisarmingLeavesNotes disarms a lock state with two locks, beside one of another owner. Only its own locks may get notes,
-// and only during a grace period. If a note cannot be stored, the locks must stay.
-func TestDisarmingLeavesNotes(t *testing.T) {
-	for name, x := range map[string]struct {
-		grace         bool
-		refusal       error
-		notes         int
-		states, locks []byte
-	}{
-		"during a grace period": {grace: true, notes: 2, states: []byte{5}, locks: []byte{5}},
-		"after a grace period":  {states: []byte{5}, locks: []byte{5}},
-		"the first note fails":  {grace: true, refusal: cluster.EIO, states: []byte{1, 5}, locks: []byte{1, 5, 10}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := newPlantedFile(t)
-			moved := vfs.State{Other: plantedID(1), Kind: vfs.StateLock, Client: p.old, Digest: vfs.LockOwner{1}}
-			p.plant(1, moved)
-			p.plant(5, vfs.State{Kind: vfs.StateLock, Client: p.old, Digest: vfs.LockOwner{5}})
-			if _, err := p.fs.Lock(p.req, p.file, vfs.Lock{Owner: moved.Digest, Client: p.old, Start: 10, End: 11}); err != nil {
-				t.Fatal(err)
-			}
-			p.grace.Store(x.grace)
-			p.refusing.next.Store(&refusedCall{"PutState", x.refusal})
-			if err := p.r.p.disarm(p.req, p.file, moved); !errors.Is(err, x.refusal) {
-				t.Errorf("got %v, want %v", err, x.refusal)
-			}
-			p.wantLeft(p.old, x.states, nil, x.locks)
-			notes := slices.DeleteFunc(p.r.states(p.fh), func(s vfs.State) bool { return s.Client != vfs.NoteClient })
-			if len(notes) != x.notes {
-				t.Errorf("got %d notes, want %d", len(notes), x.notes)
-			}
-		})
-	}
-}
-
-// TestReclaimReplacesMovedOpen lets a client from another pool reclaim an open that its migrant still has, with a lock and
-// a deny mode. Both must go, and the open of another owner must stay. If that fails, so must the reclaim.
-func TestReclaimReplacesMovedOpen(t *testing.T) {
-	for _, refused := range []string{"nothing", "States", "Unlock"} {
-		t.Run(refused, func(t *testing.T) {
-			p := newPlantedFile(t)
-			s := p.r.mount(p.r.dial(), "a", 1)
-			c := p.r.p.state.Client(s.clientID)
-			c.NoteFormerIDs([]uint64{4711})
-			read := vfs.State{Kind: vfs.StateOpen, Client: c.Migrant(), Access: proto.ShareAccessRead, Owner: []byte("other")}
-			p.plant(1, read)
-			read.Owner, read.Deny = []byte(reclaimOpen.owner), proto.ShareDenyWrite
-			p.plant(2, read)
-			p.plant(3, vfs.State{Kind: vfs.StateLock, Client: c.Migrant(), Owner: lockOwnerOf(2, "p"), Digest: vfs.LockOwner{3}})
-			p.refusing.next.Store(&refusedCall{refused, cluster.EIO})
-			_, st := s.tryOpen(p.fh, reclaimOpen)
-			if refused != "nothing" {
-				p.want("the reclaim", st, status(cluster.EIO))
-				return
-			}
-			p.want("the reclaim", st, proto.OK)
-			p.wantLeft(c.Migrant(), []byte{1}, []byte{1}, nil)
-		})
-	}
-}
-
-// TestMovedLockOutranksStaleReclaim lets a client reclaim a lock that it has lost, and that a migrant has now. That must be
-// refused. It succeeds between the migrant's own reclaims of the open and the lock, but the migrant's client must then prevail.
-func TestMovedLockOutranksStaleReclaim(t *testing.T) {
-	w := newRecoveredWorld(t)
-	old := w.r.newSession("a")
-	w.r.newSession("stale")
-	o := old.mustOpen(old.root(), openHow{create: true, name: "f"})
-	p := &plantedFile{recoveredWorld: w, req: vfs.NewRequest(t.Context(), vfs.Cred{}), fh: o.fh, file: mustFile(t, w.r, o.fh)}
-	w.beginGrace()
-	holder, stale := w.r.mount(w.r.dial(), "a", 1), w.r.mount(w.r.dial(), "stale", 1)
-	const formerIdentity cluster.IdentityID = 99
-	c := w.r.p.state.Client(holder.clientID)
-	c.NoteFormerIDs([]uint64{cluster.MakeClientID(formerIdentity, 0, 1)})
-	digest := digestAt(formerIdentity.ServerOwner(w.r.p.cfg.Scope), "a", "p")
-	p.plant(1, vfs.State{Kind: vfs.StateOpen, Client: c.Migrant(), Access: proto.ShareAccessBoth, Owner: []byte(reclaimOpen.owner)})
-	p.plant(2, vfs.State{Kind: vfs.StateLock, Client: c.Migrant(), Owner: lockOwnerOf(1, "p"), Digest: digest})
-	reclaim := func(s *sess, kind uint32, want proto.Status) {
-		t.Helper()
-		open := s.mustOpen(p.fh, reclaimOpen)
-		_, st := s.lock(p.fh, lockArgs{kind: kind, off: 2, len: 2, owner: "p", sid: open.sid, reclaim: true})
-		w.want("the reclaim", st, want)
-	}
-	reclaim(stale, proto.WriteLt, proto.ErrDenied)
-	holder.mustOpen(p.fh, reclaimOpen)
-	reclaim(stale, proto.WriteLt, proto.OK)
-	reclaim(holder, proto.ReadLt, proto.OK)
-	p.wantLeft(vfs.NoteClient, nil, nil, nil)
-}
-
-// TestReclaimOfMovedLockOnly lets a client from another pool reclaim an open for reading, of which its migrant has only
-// a lock. The lock must go, and the open needs no record, because it replaces none.
-func TestReclaimOfMovedLockOnly(t *testing.T) {
-	p := newPlantedFile(t)
-	former := p.r.newSession("the same client in another pool")
-	how := openHow{name: "f", owner: "o", access: proto.ShareAccessRead}
-	open := former.mustOpen(former.root(), how)
-	s := p.r.mount(p.r.dial(), "a", 1)
-	c := p.r.p.state.Client(s.clientID)
-	c.NoteFormerIDs([]uint64{former.clientID})
-	owner := slices.Concat(open.sid.Other[:], []byte("p"))
-	p.plant(1, vfs.State{Kind: vfs.StateLock, Client: c.Migrant(), Owner: owner, Digest: vfs.LockOwner{1}})
-	how.name, how.claim = "", proto.ClaimPrevious
-	s.mustOpen(p.fh, how)
-	p.wantLeft(c.Migrant(), nil, nil, nil)
-	p.wantLeft(s.clientID, nil, nil, nil)
 }

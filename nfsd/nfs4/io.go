@@ -106,7 +106,7 @@ func (c *compound) opened(sid state.Stateid, f vfs.File, access uint32) (other b
 // After a takeover or a move, no opener is known. The file's owner then passes whatever the mode
 // is, because it may have created the file read-only, and a user is checked only once.
 func (c *compound) authorize(sid state.Stateid, f vfs.File, access uint32) proto.Status {
-	if !c.client.Restores() {
+	if !c.client.Loaded() {
 		return c.mayAccess(f, access)
 	}
 	st := c.mayAccessOrOwns(f, access)

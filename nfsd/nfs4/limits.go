@@ -92,8 +92,7 @@ func (c *compound) refuseRequest(l *exports.Limiter) proto.Status {
 // keepLimitedLease keeps the client's lease while a limit delays the reply.
 func (c *compound) keepLimitedLease() {
 	if c.pause != (exports.Pause{}) && c.client != nil {
-		until := c.p.cfg.Now() + cluster.Time(maxLimitedSilence)
-		c.client.Excuse(until, until)
+		c.client.Excuse(c.p.cfg.Now() + cluster.Time(maxLimitedSilence))
 	}
 }
 

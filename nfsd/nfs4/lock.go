@@ -104,10 +104,7 @@ func (c *compound) lock() proto.Status {
 		return c.relockInherited(la.Open, want.Exclusive)
 	}
 	if fresh {
-		la.Digest, st = c.lockDigest(owner)
-		if st != proto.OK {
-			return st
-		}
+		la.Digest = c.p.digest(c.client.LockName(), string(owner))
 	}
 	l, st := c.lockState(&la, fresh)
 	if c.restoreUnknown(&st, la.Open, c.cur) {
@@ -127,7 +124,7 @@ func (c *compound) lock() proto.Status {
 	take := c.tryLock // POSIX lets it fail only if the lock is held
 	switch {
 	case lost && c.p.cfg.Grace():
-		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.retakeLock(want, l.Owner()) }
+		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.retakeLock(want) }
 	case blocking:
 		take = func(want vfs.Lock) (*vfs.Lock, error) { return c.lockOrWait(want, l.Owner()) }
 	}
@@ -139,9 +136,9 @@ func (c *compound) lock() proto.Status {
 }
 
 // retakeLock is tryLock for a reclaim during a grace period.
-func (c *compound) retakeLock(want vfs.Lock, owner string) (*vfs.Lock, error) {
+func (c *compound) retakeLock(want vfs.Lock) (*vfs.Lock, error) {
 	take := func() (*vfs.Lock, error) { return c.tryLock(want) }
-	return c.p.shared.Reclaim(c.call.Context(), c.cur, want, c.formerDigests(owner), take)
+	return c.p.shared.Reclaim(c.call.Context(), c.cur, want, take)
 }
 
 // lockState finds or creates the lock state for a LOCK.
@@ -152,10 +149,10 @@ func (c *compound) lockState(a *state.LockArgs, fresh bool) (*state.Lock, proto.
 	mu := c.p.fileLock(c.client.ID, a.File)
 	mu.Lock()
 	defer mu.Unlock()
-	if c.client.Restores() && !c.restoreTried {
+	if c.client.Loaded() && !c.restoreTried {
 		// The owner may have locks from before the failover, even if the open is already known.
 		c.restoreTried = true
-		if st := c.restoreFile(a.File, a.Open, nil); st != proto.OK {
+		if st := c.restoreFile(a.File, a.Open); st != proto.OK {
 			return nil, st
 		}
 	}
@@ -274,10 +271,7 @@ func (c *compound) lockt() proto.Status {
 		return proto.ErrGrace
 	}
 	want.Client = c.client.ID
-	want.Owner, st = c.lockDigest(owner)
-	if st != proto.OK {
-		return st
-	}
+	want.Owner = c.p.digest(c.client.LockName(), string(owner))
 	if st := c.undelegate(c.cur, recall.Read); st != proto.OK {
 		return st
 	}

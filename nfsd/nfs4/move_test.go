@@ -5,9 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -49,77 +47,85 @@ func TestMoveEndsCopies(t *testing.T) {
 	}
 }
 
-// A switchingFS has a volume that is suspended until the server has asked about it a few times, and absent afterwards.
-type switchingFS struct {
+// A movedFS has volumes that are all absent once moved is set. Each Readlink finds that its volume has just left.
+type movedFS struct {
 	vfs.FS
-	polls atomic.Int32 // until the switch ends; 0 before it begins
 	moved atomic.Bool
 }
 
-func (fs *switchingFS) Switching() bool {
-	if fs.polls.Load() > 0 && fs.polls.Add(-1) == 0 {
-		fs.moved.Store(true)
-	}
-	return fs.polls.Load() > 0
-}
-
-func (fs *switchingFS) Suspended(vfs.VolumeID) bool { return fs.polls.Load() > 0 }
-
-func (fs *switchingFS) Absent(id vfs.VolumeID) *vfs.Absent {
+func (fs *movedFS) Absent(id vfs.VolumeID) *vfs.Absent {
 	if !fs.moved.Load() {
 		return nil
 	}
 	return &vfs.Absent{ID: id, Locate: func() vfs.Location { return vfs.Location{} }}
 }
 
-func (*switchingFS) VolumeRoot(*vfs.Request, vfs.VolumeID) (vfs.File, vfs.Attr, error) {
-	return vfs.File{}, vfs.Attr{}, cluster.ESTALE
+func (fs *movedFS) Readlink(*vfs.Request, vfs.File) (string, error) { return "", vfs.ErrAbsent }
+
+func newMovedRig(t *testing.T) (*rig, *movedFS) {
+	fs := new(movedFS)
+	return newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs }), fs
 }
 
-// A request that arrives during a switch is not told to retry, because Linux would do so at the old server.
-func TestRequestWaitsForSwitch(t *testing.T) {
-	for _, options := range []client.Options{{V40: true, NoRetry: true}, {Minor: 2, NoRetry: true}} {
-		fs := new(switchingFS)
-		r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
-		c := r.mounted(options)
-		dir, err := c.Walk(soon(t), "/main")
-		if err != nil {
-			t.Fatal(err)
-		}
-		fs.polls.Store(3)
-		if _, err := c.Getattr(soon(t), dir, proto.AttrSize); !errors.Is(err, proto.ErrMoved) {
-			t.Errorf("%+v: got %v, want NFS4ERR_MOVED at the first attempt", options, err)
-		}
+// TestHandlesOfMovedVolume uses the files of a volume that has moved. Only a client that is known to follow may learn where
+// the volume has gone. The handles of all others must be stale, and their lookups of the volume must still be referred.
+func TestHandlesOfMovedVolume(t *testing.T) {
+	for name, x := range map[string]struct {
+		options client.Options
+		follows bool
+	}{
+		"Linux":   {options: client.Options{Minor: 2, Owner: []byte("Linux NFSv4.2 host")}},
+		"NFSv4.0": {options: client.Options{V40: true}},
+		"staying": {options: client.Options{Minor: 2, Stays: true}},
+		"follows": {options: client.Options{Minor: 2}, follows: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, fs := newMovedRig(t)
+			c := r.mounted(x.options)
+			f := file(t, c, "main", "f")
+			dir, err := c.Walk(soon(t), "/main")
+			if err != nil {
+				t.Fatal(err)
+			}
+			fs.moved.Store(true)
+			want, wantLocations := proto.ErrStale, error(proto.ErrStale)
+			if x.follows {
+				want, wantLocations = proto.ErrMoved, nil
+			}
+			_, _, readErr := f.Read(soon(t), 0, make([]byte, 1))
+			_, sizeErr := c.Getattr(soon(t), f.FH(), proto.AttrSize)
+			_, _, lookupErr := c.Lookup(soon(t), dir, "f")
+			lockErr := f.Lock(soon(t), "p", client.Range{Type: proto.WriteLt, Length: 1})
+			for op, err := range map[string]error{"READ": readErr, "GETATTR": sizeErr, "LOOKUP": lookupErr, "LOCK": lockErr} {
+				if !errors.Is(err, want) {
+					t.Errorf("%s: got %v, want %v", op, err, want)
+				}
+			}
+			if _, err := c.Getattr(soon(t), dir, proto.AttrFSLocations); !errors.Is(err, wantLocations) {
+				t.Errorf("the question for the locations: got %v, want %v", err, wantLocations)
+			}
+			if _, err := c.Walk(soon(t), "/main"); !errors.Is(err, proto.ErrMoved) {
+				t.Errorf("the referral: got %v, want NFS4ERR_MOVED", err)
+			}
+		})
 	}
 }
 
-// TestCopyInMovedVolume sends COPY and CLONE for files whose volume has moved. Both must get
-// NFS4ERR_XDEV, because NFS4ERR_MOVED would break a Linux mount. A SETATTR still learns of the move.
-func TestCopyInMovedVolume(t *testing.T) {
-	fs := new(switchingFS)
-	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
-	c := r.mounted(client.Options{Minor: 2, NoRetry: true})
-	src, dst := file(t, c, "main", "src"), file(t, c, "main", "dst")
-	fill(t, src, 0, cloneBlock)
-	fs.moved.Store(true)
-	if _, err := dst.CopyRange(soon(t), 0, src, 0, cloneBlock, true); !errors.Is(err, proto.ErrXdev) {
-		t.Errorf("COPY: got %v, want NFS4ERR_XDEV", err)
-	}
-	if err := dst.Clone(soon(t), 0, src, 0, cloneBlock); !errors.Is(err, proto.ErrXdev) {
-		t.Errorf("CLONE: got %v, want NFS4ERR_XDEV", err)
-	}
-	if err := dst.Truncate(soon(t), 1); !errors.Is(err, proto.ErrMoved) {
-		t.Errorf("SETATTR: got %v, want NFS4ERR_MOVED", err)
-	}
+// A request that the move overtakes must be repeated, so that Linux does not get NFS4ERR_MOVED.
+func TestVolumeLeavesDuringRequest(t *testing.T) {
+	r, _ := newMovedRig(t)
+	s := r.newSession("Linux NFSv4.2 host")
+	s.do(putfh(s.root()), simple(proto.OpReadlink)).is(proto.ErrDelay)
 }
 
-// TestDelegreturnInMovedVolume sends the forms of DELEGRETURN that Linux uses to a pool that the volume
-// has left. None may get NFS4ERR_MOVED, but the same operations without it must.
+// TestDelegreturnInMovedVolume sends the forms of DELEGRETURN that Linux uses to a pool that the volume has left.
+// Each must reach the stateid or report its revocation, although the same operations without it are stale.
 func TestDelegreturnInMovedVolume(t *testing.T) {
-	x := newStrayRig(t)
-	s := x.from.newSession("holder")
+	r, fs := newMovedRig(t)
+	s := r.newSession("Linux NFSv4.2 holder")
 	var sid state.Stateid
-	fh, size, giveBack := putfh(x.root), getattr(proto.AttrSize), delegreturnOp(sid)
+	fh, size, giveBack := putfh(s.root()), getattr(proto.AttrSize), delegreturnOp(sid)
+	fs.moved.Store(true)
 	setTimes := stateidOp(proto.OpSetattr, nil, sid, func(e *xdr.Encoder) {
 		encodeBitmap(e, attrSet(proto.AttrTimeDelegModify))
 		e.Opaque(make([]byte, 12))
@@ -128,108 +134,5 @@ func TestDelegreturnInMovedVolume(t *testing.T) {
 	s.do(fh, size, giveBack).is(proto.ErrDelegRevoked)
 	s.do(fh, setTimes, giveBack, size).is(proto.ErrDelegRevoked)
 	s.do(fh, size, layoutreturnOp(sid, proto.LayoutIOModeAny), giveBack).is(proto.ErrDelegRevoked)
-	s.do(fh, setTimes, size).is(proto.ErrMoved)
-}
-
-// TestLeaseMoved checks that only a client with state in a departed volume gets SEQ4_STATUS_LEASE_MOVED: not
-// in a mount or an unmount, not after it has got the volume's locations, and not forever if it does not ask.
-func TestLeaseMoved(t *testing.T) {
-	fs := new(switchingFS)
-	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
-	follower, deaf, bystander := r.newSession("follower"), r.newSession("deaf"), r.newSession("bystander")
-	root := follower.root()
-	for _, s := range []*sess{follower, deaf} {
-		s.mustOpen(root, openHow{owner: "o", access: proto.ShareAccessRead, create: true, name: "f"})
-	}
-	told := func(s *sess, ops ...op) bool {
-		r.advance(3 * time.Second)
-		d := s.wait(s.start(ops...)).ok(proto.OpSequence)
-		d.Skip(sequenceResult - 4)
-		return d.Uint32()&proto.Seq4StatusLeaseMoved != 0
-	}
-	watcher{r.p}.Unmounted(mustFile(t, r, root).Volume)
-	if told(follower) {
-		t.Error("a client is told of a volume that is not absent")
-	}
-	fs.moved.Store(true)
-	if told(follower, putRoot, getattr(proto.AttrSize)) {
-		t.Error("a request that could belong to an unmount gets the flag")
-	}
-	if !told(follower) || told(bystander) {
-		t.Error("the wrong client is told")
-	}
-	if told(follower, putfh(root), getattr(proto.AttrFSLocations)) || told(follower) {
-		t.Error("the flag is set with the locations, or afterwards")
-	}
-	notices := 0
-	for range 10 {
-		if told(deaf) {
-			notices++
-		}
-	}
-	if notices < 2 || told(deaf) {
-		t.Errorf("a client that does not respond has got %d notices", notices)
-	}
-}
-
-// A departedFS has one absent volume, which no handle names.
-type departedFS struct {
-	switchingFS
-	noFailover atomic.Bool
-}
-
-const departed vfs.VolumeID = 99
-
-func (fs *departedFS) Absent(id vfs.VolumeID) *vfs.Absent {
-	if id != departed {
-		return nil
-	}
-	return &vfs.Absent{ID: id, Locate: func() vfs.Location { return vfs.Location{NoFailover: fs.noFailover.Load()} }}
-}
-
-// TestBusyClientIsToldOfMove reminds a front-end that has not seen a move of two clients that never renew their leases. The
-// writer must be told at once and the poller after a lease. No CLOSE gets the flag, and further reminders add no notices.
-// Nobody is told while the new pool's addresses do not fail over.
-func TestBusyClientIsToldOfMove(t *testing.T) {
-	fs := new(departedFS)
-	r := newRig(t, func(c *Config) { fs.FS, c.FS = c.FS, fs })
-	writer, poller, bystander := r.newSession("writer"), r.newSession("poller"), r.newSession("bystander")
-	root := writer.root()
-	o := writer.mustOpen(root, openHow{owner: "o", access: toWrite, create: true, name: "f"})
-	told := func(s *sess, ops ...op) bool {
-		d := s.wait(s.start(ops...)).ok(proto.OpSequence)
-		d.Skip(sequenceResult - 4)
-		return d.Uint32()&proto.Seq4StatusLeaseMoved != 0
-	}
-	write := []op{putfh(o.fh), writeOp(o.sid, 0, proto.FileSync, []byte("x"))}
-	poll := []op{putfh(root), getattr(proto.AttrSize)}
-	remind := func() {
-		r.p.Remind(departed, []uint64{writer.clientID, poller.clientID})
-		r.advance(3 * time.Second)
-	}
-	fs.noFailover.Store(true)
-	remind()
-	if told(writer, write...) {
-		t.Error("the writer is sent to an address that does not fail over")
-	}
-	fs.noFailover.Store(false)
-	remind()
-	if !told(writer, write...) || told(poller, poll...) || told(bystander, write...) {
-		t.Error("the wrong client is told first")
-	}
-	r.advance(r.p.cfg.Lease)
-	if told(poller, putfh(root), getattr(proto.AttrSize), closeOp(o.sid)) {
-		t.Error("a CLOSE gets the flag, although an unmount can follow it")
-	}
-	if !told(poller, poll...) {
-		t.Error("the poller is not told")
-	}
-	for range 10 {
-		remind()
-		told(writer, write...)
-	}
-	remind()
-	if told(writer, write...) {
-		t.Error("the notices do not end")
-	}
+	s.do(fh, setTimes, size).is(proto.ErrStale)
 }

@@ -426,13 +426,7 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 		Owner: a.owner, File: f, Access: a.access, Deny: a.deny, UID: c.req.Cred().UID, Other: a.other, Recorded: a.recorded,
 		Reclaim: a.claim == proto.ClaimPrevious && !a.lost, Repeated: c.replay, Created: a.created, Now: c.p.cfg.Now(),
 	}
-	var o state.Opened
-	var st proto.Status
-	if a.lost && c.client.Migrated() {
-		o, st = c.replaceMoved(&args)
-	} else {
-		o, st = c.holdAs(&args, args.Owner)
-	}
+	o, st := c.register(&args)
 	if st != proto.OK || !o.Fresh {
 		c.fs.Close(f) // the open failed, or already holds the file
 	}
@@ -445,12 +439,11 @@ func (c *compound) hold(a *openArgs, f vfs.File) (state.Stateid, proto.Status) {
 	return o.Stateid, st
 }
 
-// holdAs registers an open. The client first takes over what its migrant has of the file under
-// movedOwner, unless that is nil.
-func (c *compound) holdAs(a *state.OpenArgs, movedOwner []byte) (o state.Opened, st proto.Status) {
+// register adds an open to the client's state, after restoring what it had of the file before a failover.
+func (c *compound) register(a *state.OpenArgs) (o state.Opened, st proto.Status) {
 	m := c.p.state
-	if c.client.Restores() && !m.HasOpen(c.client, a.Owner, a.File) {
-		if st := c.restoreFile(a.File, state.Stateid{}, movedOwner); st != proto.OK {
+	if c.client.Loaded() && !m.HasOpen(c.client, a.Owner, a.File) {
+		if st := c.restoreFile(a.File, state.Stateid{}); st != proto.OK {
 			return o, st
 		}
 	}
@@ -619,8 +612,8 @@ func (c *compound) close() proto.Status {
 			return c.wireStatus(st)
 		}
 		c.fs.Close(c.cur)
-	case (st == state.Unknown || st == proto.ErrStale) && (c.replay || c.client.Migrated()) && c.p.state.Genuine(c.client, sid, c.cur):
-		// An earlier execution of this request closed the file before a failover or a move. If
+	case (st == state.Unknown || st == proto.ErrStale) && c.replay && c.p.state.Genuine(c.client, sid, c.cur):
+		// An earlier execution of this request closed the file before a failover. If
 		// the file was unlinked, that also deleted it.
 	case st == proto.ErrStale && !c.cur.Live() && c.p.state.Genuine(c.client, sid, c.cur):
 		// The snapshot was deleted before this front-end had restored the open, so nothing is left of it.

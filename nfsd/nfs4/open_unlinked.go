@@ -67,7 +67,7 @@ func (c *compound) holdUnlinked(a *openArgs, f vfs.File) (state.Stateid, proto.S
 // its attributes. Linux sends no stateid with those, whether a program has named a path or a descriptor.
 func (c *compound) noteUnopened() {
 	switch {
-	case c.minor == 0, c.client.Migrated(): // any open may be this client's
+	case c.minor == 0: // any open may be this client's
 	case c.p.state.Holds(c.client, c.cur):
 		c.req.SetUnopened(vfs.File{}, 0)
 	case c.client.Loaded():

@@ -17,8 +17,8 @@ import (
 
 // A volume that another pool serves is an absent file system (RFC 7530 §8, RFC 8881 §11). A file
 // handle in it can become the current one, but then every operation fails with NFS4ERR_MOVED,
-// except those that ask for fs_locations. That serves both a client that is entering the volume
-// (a referral) and one that was using it when it moved (a migration).
+// except those that ask for fs_locations. That refers a client that is entering the volume to its pool.
+// For a client that was using the volume when it moved, see absentStatus.
 
 // ofAbsent holds the attributes that an absent file system has (RFC 8881 §11.4.1).
 var ofAbsent = attrSet(proto.AttrFsid, proto.AttrRdattrError, proto.AttrFSLocations, proto.AttrMountedOnFileid)
@@ -31,35 +31,24 @@ const (
 
 // checkPresent refuses an operation on an absent file system. The operations that read
 // attributes check for themselves, in absentSubject.
-//
-// Linux must not get NFS4ERR_MOVED for a COPY or CLONE. It follows the destination's file system
-// once for each of the two files. The second attempt finds it present and fails, and from then on
-// the mount answers EIO whenever it has waited for a recovery. So in NFSv4.2, SAVEFH succeeds, and
-// these operations return NFS4ERR_XDEV, after which the client copies the data itself.
 func (c *compound) checkPresent(op proto.Op, flags int) proto.Status {
 	switch {
-	case flags&needCur == 0, op == proto.OpGetattr, op == proto.OpVerify, op == proto.OpNverify, op == proto.OpSavefh && c.minor >= 2:
+	case flags&needCur == 0, c.at.Absent() == nil:
+		return proto.OK
+	case op == proto.OpGetattr, op == proto.OpVerify, op == proto.OpNverify:
 		return proto.OK
 	case op == proto.OpDelegreturn: // see returnsDelegation
 		return proto.OK
-	case c.at.Absent() != nil && (op == proto.OpCopy || op == proto.OpClone):
-		return proto.ErrXdev
-	case c.at.Absent() != nil:
-		return c.movedStatus()
-	case flags&needSaved == 0 || c.savedAt.Absent() == nil:
-		return proto.OK
-	case c.saved.Volume == c.cur.Volume: // the volume has arrived during this request
-		return proto.ErrDelay
 	}
-	return proto.ErrXdev
+	return c.absentStatus()
 }
 
 // absentSubject is subject for a current file handle in an absent file system.
 func (c *compound) absentSubject(asked bitmap) (subject, proto.Status) {
-	if !asked.has(proto.AttrFSLocations) {
-		return subject{}, c.movedStatus()
+	mayLocate := !c.presented || c.follows()
+	if !asked.has(proto.AttrFSLocations) || !mayLocate {
+		return subject{}, c.absentStatus()
 	}
-	c.noteFollower()
 	a := c.at.Absent()
 	return subject{file: c.cur, fsid: a.FSID, mountedOn: c.view.MountedOn(c.cur), absent: a, inJunction: c.crossed}, proto.OK
 }

@@ -15,7 +15,7 @@ func (c *compound) restoreUnknown(st *proto.Status, sid state.Stateid, f vfs.Fil
 		return false
 	}
 	c.restoreTried = true
-	if got := c.restoreFile(f, sid, nil); got != proto.OK {
+	if got := c.restoreFile(f, sid); got != proto.OK {
 		*st = got
 		return false
 	}
@@ -31,10 +31,10 @@ func (c *compound) wireStatus(st proto.Status) proto.Status {
 }
 
 // restoreFile restores the client's recorded state of f, and the read-only open sid unless that
-// is zero. owner is that of an OPEN, and otherwise nil.
-func (c *compound) restoreFile(f vfs.File, sid state.Stateid, owner []byte) proto.Status {
+// is zero.
+func (c *compound) restoreFile(f vfs.File, sid state.Stateid) proto.Status {
 	c.req.Fresh() // the read must include all changes from before the failover
-	states, err := c.claimedStates(f, sid, owner)
+	states, err := c.fs.StatesOf(&c.req, f, c.client.ID)
 	if err != nil {
 		return status(err)
 	}

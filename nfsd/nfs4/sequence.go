@@ -39,7 +39,6 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	s := c.session
 	c.client = s.Client
 	c.req.SetMachine(c.client.Owner, c.p.cfg.Identity)
-	c.noteTransport()
 	c.limit = int(s.Fore.MaxResponse) - rpcHeader
 	if c.cache = cache; cache {
 		c.limit = min(c.limit, int(s.Fore.MaxCached)-rpcHeader)
@@ -75,9 +74,8 @@ func (c *compound) begin(id *state.SessionID, slot, seq uint32, cache bool) (pro
 		// SEQUENCE needs no user and still renews the lease. With AUTH_SYS, PUTFH is delayed instead.
 		return proto.ErrDelay, false
 	}
-	c.trustSession(s)
-	if st := c.admitTo(s, slot); st != proto.OK {
-		return st, false
+	if err := c.view.ActFor(s.Client.Peer); err != nil {
+		return status(err), false
 	}
 	// If the result of SEQUENCE does not fit, the slot must not change (RFC 8881 §18.46.3).
 	switch size := rpcHeader + c.e.Len() + sequenceResult; {

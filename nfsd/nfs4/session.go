@@ -66,7 +66,6 @@ func (c *compound) exchangeID() proto.Status {
 	a.Machine = c.machineCred()
 	a.Peer = c.peer()
 	a.Minor = c.minor
-	a.Transport = c.transport()
 	a.Stays = flags&proto.ExchgIDFlagSuppMovedMigr == 0
 	a.Update = flags&proto.ExchgIDFlagUpdConfirmedRecA != 0
 	r, gone, st := c.p.state.ExchangeID(c.p.cfg.Now(), a)
@@ -200,7 +199,6 @@ func (c *compound) createSession() proto.Status {
 	}
 	a.CBCred = sec.cred
 	a.Principal = c.principal()
-	a.Source = c.source()
 	ctx := c.call.Context()
 	old := c.p.state.Superseded(a)
 	if err := c.p.releasePrevious(ctx, old); err != nil {
@@ -252,7 +250,6 @@ func (c *compound) bindConnToSession() proto.Status {
 	if dir != proto.CDFSFore {
 		channelOf(s).bind(c.call.Conn)
 	}
-	c.p.followers.noteBound(s)
 	s.Client.Renew(c.p.cfg.Now())
 	c.e.FixedOpaque(id[:])
 	c.e.Uint32(dir)
@@ -348,9 +345,6 @@ func (c *compound) testStateid() proto.Status {
 		if st := c.restoreSealed(sid); st != proto.OK {
 			return st
 		}
-		if st := c.recognizeEverywhere(sid); st != proto.OK {
-			return st
-		}
 		st := c.p.state.Test(c.client, sid)
 		if st == proto.ErrDelay {
 			return st // the client's write delegations are not restored yet
@@ -368,9 +362,6 @@ func (c *compound) freeStateid() proto.Status {
 	sid := state.DecodeStateid(c.d)
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr
-	}
-	if st := c.recognizeEverywhere(c.resolve(sid)); st != proto.OK {
-		return st
 	}
 	f, drop, st := c.p.state.Free(c.client, c.resolve(sid))
 	if st == state.Unknown {
@@ -400,16 +391,13 @@ func (c *compound) freeUnknown(sid state.Stateid) (f vfs.File, drop []vfs.StateI
 		return !found
 	}
 	err := c.fs.ClientStates(&c.req, c.client.ID, match)
-	if err == nil && !found && c.client.Migrated() {
-		err = c.fs.ClientStates(&c.req, c.client.Migrant(), match)
-	}
 	switch {
 	case err != nil:
 		return f, nil, status(err)
 	case !found:
 		return f, nil, state.Unknown
 	}
-	if st := c.restoreFile(f, sid, nil); st != proto.OK {
+	if st := c.restoreFile(f, sid); st != proto.OK {
 		return f, nil, st
 	}
 	return c.p.state.Free(c.client, sid)

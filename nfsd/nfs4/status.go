@@ -61,8 +61,8 @@ func status(err error) proto.Status {
 	if errors.Is(err, guard.ErrFlavor) {
 		return proto.ErrWrongsec
 	}
-	if errors.Is(err, vfs.ErrAbsent) {
-		return proto.ErrMoved
+	if errors.Is(err, vfs.ErrAbsent) { // the volume has left during the request, so its repetition gets absentStatus
+		return proto.ErrDelay
 	}
 	errno, ok := errors.AsType[cluster.Errno](err)
 	if !ok {

@@ -116,7 +116,7 @@ func (c *compound) restoreOwner(name []byte) proto.Status {
 		return status(err)
 	}
 	for f := range files {
-		if st := c.restoreFile(f, state.Stateid{}, nil); st != proto.OK {
+		if st := c.restoreFile(f, state.Stateid{}); st != proto.OK {
 			return st
 		}
 	}

@@ -18,16 +18,6 @@ const maxGrowth = 64
 // must be sent. A reply that would exceed the call by more than 64 bytes becomes SYSTEM_ERR,
 // which makes clients use TCP. RPCSEC_GSS is refused. The caller limits concurrency.
 func (s *Server) ServeDatagram(request []byte, local, remote netip.AddrPort) []byte {
-	return s.serveMessage(request, local, remote, true)
-}
-
-// ServeRelayed is ServeDatagram for a call that a trusted server has received over TCP. It can be for
-// any program, and its reply can have any size.
-func (s *Server) ServeRelayed(request []byte, local, remote netip.AddrPort) []byte {
-	return s.serveMessage(request, local, remote, false)
-}
-
-func (s *Server) serveMessage(request []byte, local, remote netip.AddrPort, udp bool) []byte {
 	s.mu.Lock()
 	if s.closed {
 		s.mu.Unlock()
@@ -52,7 +42,7 @@ func (s *Server) serveMessage(request []byte, local, remote netip.AddrPort, udp 
 	}
 	results, stat := xdr.NewEncoder(nil), ProgUnavail
 	defer results.Release()
-	if !udp || slices.ContainsFunc(s.cfg.Programs, func(p Program) bool { return p.UDP && p.Number == call.Program }) {
+	if slices.ContainsFunc(s.cfg.Programs, func(p Program) bool { return p.UDP && p.Number == call.Program }) {
 		stat = s.dispatch(call, results)
 	} else {
 		s.stats.rejected.Add(1)
@@ -60,7 +50,7 @@ func (s *Server) serveMessage(request []byte, local, remote netip.AddrPort, udp 
 	if c.Err() != nil || s.ctx.Err() != nil {
 		return nil
 	}
-	if udp && replyHeader-markSize+results.Len() > len(request)+maxGrowth {
+	if replyHeader-markSize+results.Len() > len(request)+maxGrowth {
 		results.Truncate(0)
 		stat = SystemErr
 	}
@@ -69,7 +59,7 @@ func (s *Server) serveMessage(request []byte, local, remote netip.AddrPort, udp 
 	return reply[markSize:]
 }
 
-// Datagram reports whether c stands for one UDP or relayed call. Its addresses are then *net.UDPAddr,
+// Datagram reports whether c stands for one UDP call. Its addresses are then *net.UDPAddr,
 // Close drops the reply, and calls to the peer fail.
 func (c *Conn) Datagram() bool {
 	_, ok := c.nc.(datagramConn)

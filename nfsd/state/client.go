@@ -26,19 +26,12 @@ type Client struct {
 	Peer      string // the client's address, for the log
 
 	machine MachineCred // set at creation; zero without SP4_MACH_CRED
-	migrant uint64      // set when it is confirmed; see Migrant
 
 	recovery uint64 // Config.Recovery at its creation
 	obsolete bool   // set when it is loaded; see grace.go
 	reclaims bool   // it has replaced an obsolete client without a reboot; under Manager.mu
 
 	predecessor uint64 // only for PredecessorOf
-
-	transport atomic.Uint32 // a Transport; written under Manager.mu
-
-	former    atomic.Pointer[[]uint64] // its ids in other pools; written under mu
-	notices   map[vfs.VolumeID]notice  // of the departed volumes; under mu
-	noticeDue atomic.Int64             // cluster.Time of the next notice, or 0
 
 	stays bool // it cannot follow a volume; never changes
 
@@ -68,7 +61,7 @@ type Client struct {
 	loadedAt cluster.Time // valid if loaded
 	renewed  atomic.Int64 // cluster.Time of the last lease renewal
 
-	excuse atomic.Pointer[excuse] // the one that ends last, or nil
+	excused atomic.Int64 // cluster.Time until which the lease cannot lapse; written under mu
 
 	mu    sync.Mutex
 	dead  bool
@@ -122,26 +115,15 @@ func (c *Client) LockName() string {
 	return c.Owner
 }
 
-// An excuse holds the arguments of Client.Excuse.
-type excuse struct{ from, until cluster.Time }
-
-// Excuse keeps the lease of a client that cannot renew it from lapsing, until a time or its first renewal at or after from.
+// Excuse keeps the lease of a client that cannot renew it from lapsing until a time.
 // It has no effect if an earlier call had a later time.
-func (c *Client) Excuse(from, until cluster.Time) {
+func (c *Client) Excuse(until cluster.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.excuse.Load(); old == nil || old.until < until {
-		c.excuse.Store(&excuse{from, until})
-	}
+	c.excused.Store(max(c.excused.Load(), int64(until)))
 }
 
-func (c *Client) isExcused(now cluster.Time) bool {
-	e := c.excuse.Load()
-	return e != nil && now < e.until && !c.RenewedSince(e.from)
-}
-
-// RenewedSince reports whether the client has renewed its lease at or after a time.
-func (c *Client) RenewedSince(t cluster.Time) bool { return cluster.Time(c.renewed.Load()) >= t }
+func (c *Client) isExcused(now cluster.Time) bool { return now < cluster.Time(c.excused.Load()) }
 
 // Renew renews the client's lease.
 func (c *Client) Renew(now cluster.Time) { c.renewed.Store(int64(now)) }
@@ -292,7 +274,7 @@ func (m *Manager) remove(c *Client) Gone {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.Restores() || c.opened || len(c.delegations) > 0 {
+	if c.loaded || c.opened || len(c.delegations) > 0 {
 		g.Client = c.ID
 	}
 	c.dead = true

@@ -153,7 +153,8 @@ func TestClientLeaseStarts(t *testing.T) {
 			m.Holder40(enrolledOpen(t, m, enrolled(t, m, "a", 0), "o", theFile, proto.ShareAccessRead), now)
 		},
 		"a failover": func(m *Manager) {
-			if err := m.Load(now, []vfs.ClientRecord{recordOf(t, exchange)}); err != nil {
+			c, _ := enrolWith(t, enrolManager(), exchange)
+			if err := m.Load(now, []vfs.ClientRecord{enrolledRecord(c)}); err != nil {
 				t.Fatal(err)
 			}
 		},
@@ -212,10 +213,6 @@ func TestClientReleaseIsNeeded(t *testing.T) {
 	}{
 		"has done nothing": {func(m *Manager, _ *Client) *Manager { return m }, false},
 		"was taken over":   {func(m *Manager, _ *Client) *Manager { return failOver(t, m) }, true},
-		"has followed a volume": {func(m *Manager, c *Client) *Manager {
-			c.NoteFormerIDs([]uint64{9})
-			return m
-		}, true},
 		"has a delegation": {func(m *Manager, c *Client) *Manager {
 			delegate(m, c, theFile, 0)
 			return m
@@ -360,20 +357,15 @@ func TestPeerOfClientName(t *testing.T) {
 	}
 }
 
-// TestLongestExcuseHolds excuses a client several times. Only an excuse that ends later may replace the present one, and
-// that excuse must last until its end or until the client's first renewal since its start.
+// TestLongestExcuseHolds excuses a client several times. The excuse that ends last must hold until its end.
 func TestLongestExcuseHolds(t *testing.T) {
 	var c Client
-	for _, e := range []excuse{{1, 10}, {5, 20}, {7, 15}, {9, 20}} {
-		c.Excuse(e.from, e.until)
+	for _, until := range []cluster.Time{10, 20, 15} {
+		c.Excuse(until)
 	}
-	for _, x := range []struct {
-		renewed, now cluster.Time
-		want         bool
-	}{{4, 19, true}, {4, 20, false}, {5, 6, false}} {
-		c.Renew(x.renewed)
-		if got := c.isExcused(x.now); got != x.want {
-			t.Errorf("%+v: got %t", x, got)
+	for now, want := range map[cluster.Time]bool{19: true, 20: false} {
+		if got := c.isExcused(now); got != want {
+			t.Errorf("at %d: got %t", now, got)
 		}
 	}
 }

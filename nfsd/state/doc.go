@@ -27,58 +27,19 @@
 //   - Read delegations end, and Revoked reports that to the client. Those in sealed trees are
 //     the exception: RestoreSealed restores them from their stateids.
 //
-// Learn also restores the opens and locks of a client that has followed a volume from another pool.
-// See migrant.go. Only after a recovery do clients have to reclaim their state. See grace.go.
+// Only after a recovery do clients have to reclaim their state. See grace.go.
 //
 // # Known races
 //
-// A client cannot renew its lease while it follows a moved volume, so the old pool keeps the lease for
-// up to ten minutes. If the client's address fails over meanwhile, the next front-end keeps the lease
-// only if the client has opens or locks in the moved volume, and the new pool is available before the
-// lease ends.
-//
-// If the old pool is recovered before a client has followed, the client's moved locks stay in force
-// while it has a lease, and an event names each lock. The event has only the inode if the new pool is
-// down at that time, and there is no event if the user has no Kerberos ticket. In both cases, the user's
-// next open and close of the file releases the lock.
-//
-// A move does not wait for a lock on a file in a snapshot if an NFSv3, NFSv4.0 or TLS client took the
-// lock before its floating address last moved.
+// A move does not wait for a lock on a file in a snapshot if the client took the lock before its floating
+// address last moved.
 //
 // # Rare cases
-//
-// If a volume's new pool has several nodes and no floating address, a client that is busy in another
-// volume is not told to follow, because it would then depend on one node's static address.
-//
-// The server delays the end of a following client's old session by 45 s. Meanwhile, an unmount after a
-// move back can take 10 s longer. A client that had more requests waiting than session slots can pause
-// for 45 s in one program, or in its next unmount.
 //
 // After 100 lost locks, a node adds an event only every 6 s. An event may have only a client's id if the
 // client's lease has already ended, or if a node has restarted during the grace period.
 //
-// A move back to the old pool can wait for ten minutes for a client that is still following the previous move,
-// even with --force.
-//
-// After following a volume, Linux frees its old session even if requests still use it, and can then crash. The
-// server delays that step by 45 s, so that those requests can finish. The risk remains if a request takes
-// longer, or if the client's connection to the old pool breaks just as it follows, for example in a failover.
-//
-// A move that is not forced therefore waits for all Linux clients of the old pool (PeerAtRisk). It also waits for a client
-// that does not announce support for migration, such as an earlier billyfs, or nfsd/client with the option Stays.
-//
-// Under the export option secure, which is the default, an NFSv4.0 mount without Kerberos cannot follow at
-// all. That mount fails until "umount -l".
-//
-// Linux can corrupt its memory if a program is requesting or waiting for a lock while the client follows a
-// volume. It frees its record of a server address when the last mount has left, although the lock call still
-// uses that record. A mount of another volume at the same server address keeps Linux's record alive, and so avoids that fault.
-//
-// The old pool tells each client with open files in the volume to follow it. A client that reads or writes in
-// another volume is told within seconds, and an idle client when it next renews its lease.
-//
-// If the lease of an NFSv4 client that cannot follow has expired, the move releases that client's opens and
-// locks.
+// If the lease of a client has expired, a move releases that client's opens and locks.
 //
 // # Leases during outages
 //

@@ -25,7 +25,7 @@ func (m *Manager) DropVolume(id vfs.VolumeID) {
 
 // RecallVolume starts to recall all delegations in a volume, and returns how many are in force. The
 // caller must have stopped granting them, and must process Recalls. A client that has yet to test its
-// delegations after a failover counts as one, because it would take them to a pool that cannot recall them.
+// delegations after a failover counts as one, because it could rely on them after the volume has left.
 func (m *Manager) RecallVolume(id vfs.VolumeID, now cluster.Time) (outstanding int) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
@@ -57,8 +57,8 @@ func (m *Manager) RecallVolume(id vfs.VolumeID, now cluster.Time) (outstanding i
 	return outstanding
 }
 
-// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots, for the clients
-// that are not known to follow a volume. The file system does not record those locks, so any from before a failover are missing.
+// SnapshotLocks returns the number of lock states that hold a range of a file in a volume's snapshots.
+// The file system does not record those locks, so any from before a failover are missing.
 func (m *Manager) SnapshotLocks(id vfs.VolumeID) (n int) {
 	m.mu.Lock()
 	clients := slices.Collect(maps.Values(m.clients))
@@ -66,7 +66,7 @@ func (m *Manager) SnapshotLocks(id vfs.VolumeID) (n int) {
 	for _, c := range clients {
 		c.mu.Lock()
 		for _, l := range c.locks {
-			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 && !c.follows() {
+			if l.file.Volume == id && !l.file.Live() && len(l.held) > 0 {
 				n++
 			}
 		}

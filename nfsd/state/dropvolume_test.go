@@ -177,15 +177,13 @@ func TestRecallVolumeCountsItsDelegations(t *testing.T) {
 	}
 }
 
-// TestStrandedSnapshotLocks checks that a lock in a snapshot is stranded unless its client is known to follow a volume.
-func TestStrandedSnapshotLocks(t *testing.T) {
-	f := vfs.File{Volume: 1, Ino: 5, Snapshot: 1}
-	for transport, want := range map[Transport]int{TransportPlain: 0, TransportTLS: 1} {
-		m := enrolManager()
-		c, _ := enrolWith(t, m, ExchangeArgs{Owner: []byte("a"), Minor: 1, Transport: transport})
-		enrolledLock(t, m, c, enrolledOpen(t, m, c, "o", f, proto.ShareAccessRead), f)
-		if got := m.SnapshotLocks(1); got != want {
-			t.Errorf("with the transport %d, got %d, want %d", transport, got, want)
-		}
+// TestSnapshotLocksAreCounted checks that a lock in a snapshot counts for its own volume, also in NFSv4.1.
+func TestSnapshotLocksAreCounted(t *testing.T) {
+	f, m := vfs.File{Volume: 1, Ino: 5, Snapshot: 1}, enrolManager()
+	c := enrolled(t, m, "a", 1)
+	enrolledLock(t, m, c, enrolledOpen(t, m, c, "o", f, proto.ShareAccessRead), f)
+	if own, other := m.SnapshotLocks(1), m.SnapshotLocks(2); own != 1 || other != 0 {
+		t.Errorf("got %d locks in the volume and %d in another, want 1 and 0", own, other)
 	}
 }
+

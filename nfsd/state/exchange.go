@@ -13,8 +13,7 @@ type ExchangeArgs struct {
 	Minor     uint32
 	Update    bool   // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
 	Peer      string // the client's address, for the log
-	Transport Transport
-	Stays     bool // EXCHGID4_FLAG_SUPP_MOVED_MIGR is not set
+	Stays     bool   // EXCHGID4_FLAG_SUPP_MOVED_MIGR is not set
 
 	Machine MachineCred // the caller
 	Protect bool        // a new client gets SP4_MACH_CRED, unless Machine is zero
@@ -68,8 +67,7 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 		return ExchangeResult{}, gone, proto.ErrDelay
 	}
 	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, nil)
-	c.Minor, c.stays = a.Minor, a.Stays && !c.IsLinux()
-	c.transport.Store(uint32(a.Transport))
+	c.Minor, c.stays = a.Minor, a.Stays && !c.isLinux()
 	if a.Protect {
 		c.machine = a.Machine
 	}

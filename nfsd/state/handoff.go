@@ -120,7 +120,7 @@ func (m *Manager) inherit(c *Client, f vfs.File, other vfs.StateID, owner []byte
 	if c.dead || !c.loaded || m.table.get(other) != nil {
 		return false
 	}
-	o := m.openOf(c, other, f)
+	o := c.openOf(other, f)
 	if len(owner) > 0 {
 		o, _ = m.opener(c, owner, f)
 	}

@@ -136,7 +136,8 @@ func TestHandoffOmitsWhatIsRestoredOtherwise(t *testing.T) {
 // TestHandoffJoinsKnownOpens inherits several stateids of one file. A stateid must make a new open only for
 // a live client that was taken over, and only if neither its owner's name nor its hash has an open.
 func TestHandoffJoinsKnownOpens(t *testing.T) {
-	m, c, formerly := migratedClient(t)
+	m := enrolManager()
+	c := enrolled(t, m, "a", 1)
 	issued := func(owner, salt string) vfs.StateID {
 		return m.NewOther(c, KindOpen, proto.ShareAccessRead, []byte(owner), theFile, []byte(salt))
 	}
@@ -154,7 +155,7 @@ func TestHandoffJoinsKnownOpens(t *testing.T) {
 		{issued("o", ""), theFile, "o", true},
 		{issued("o", ""), another, "o", false},
 		{issued("o", "nameless"), theFile, "", false},
-		{formerly("o", "").Other, theFile, "o", false},
+		{issued("o", "again"), theFile, "o", false},
 	} {
 		if got := n.inherit(loaded, k.file, k.other, []byte(k.owner)); got != k.want {
 			t.Errorf("stateid %d makes a new open: %v", i, got)

@@ -22,11 +22,11 @@ func MayBeClosed(s *vfs.State) bool {
 }
 
 // mayCloseLate reports whether the CLOSE of o need not wait for the deletion of its record. A lost close can need
-// an administrator, so this is only for a client without write delegations, layouts or moved state. c.mu is held.
+// an administrator, so this is only for a client without write delegations or layouts. c.mu is held.
 func (c *Client) mayCloseLate(o *Open) bool {
 	record := o.record()
 	plain := MayBeClosed(&record) && o.with != 0 && o.without == 0 && len(o.before) == 0 && !o.locked
-	return plain && !c.Delegating(true) && c.layouts.Load() == 0 && !c.Migrated()
+	return plain && !c.Delegating(true) && c.layouts.Load() == 0
 }
 
 // A LateClose proves that a client has closed an open. Witnesses store its fields in this order.

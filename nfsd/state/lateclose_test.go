@@ -34,15 +34,14 @@ func TestOnlyPlainOpensMayBeClosed(t *testing.T) {
 // only if the open is plain, and the client has only ordinary state.
 func TestWhichClosesAreLate(t *testing.T) {
 	for name, change := range map[string]func(*Client, *Open){
-		"nothing":                 func(*Client, *Open) {},
-		"a deny mode":             func(_ *Client, o *Open) { o.deny = proto.ShareDenyRead },
-		"no record":               func(_ *Client, o *Open) { o.with = 0 },
-		"a recorded deny mode":    func(_ *Client, o *Open) { o.without = proto.ShareDenyRead },
-		"an earlier stateid":      func(_ *Client, o *Open) { o.before = []earlier{{}} },
-		"a lock state":            func(_ *Client, o *Open) { o.locked = true },
-		"write delegations":       func(c *Client, _ *Open) { c.DelegatingRecorded(true) },
-		"a layout":                func(c *Client, _ *Open) { c.NoteLayout(proto.ShareAccessRead) },
-		"state from another pool": func(c *Client, _ *Open) { c.NoteFormerIDs([]uint64{9}) },
+		"nothing":              func(*Client, *Open) {},
+		"a deny mode":          func(_ *Client, o *Open) { o.deny = proto.ShareDenyRead },
+		"no record":            func(_ *Client, o *Open) { o.with = 0 },
+		"a recorded deny mode": func(_ *Client, o *Open) { o.without = proto.ShareDenyRead },
+		"an earlier stateid":   func(_ *Client, o *Open) { o.before = []earlier{{}} },
+		"a lock state":         func(_ *Client, o *Open) { o.locked = true },
+		"write delegations":    func(c *Client, _ *Open) { c.DelegatingRecorded(true) },
+		"a layout":             func(c *Client, _ *Open) { c.NoteLayout(proto.ShareAccessRead) },
 	} {
 		m := enrolManager()
 		c := enrolled(t, m, "a", 1)

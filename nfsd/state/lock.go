@@ -128,7 +128,7 @@ func (l *Lock) follow(sid Stateid) {
 // siblings returns the lock states that l's owner has through other opens of the file. The file
 // system knows only the owner of a range, so Learn gives it to all of them. c.mu is held.
 func (m *Manager) siblings(l *Lock) (all []*Lock) {
-	if !l.client.Restores() {
+	if !l.client.loaded {
 		return nil
 	}
 	for _, o := range m.clientOpens(l.client, l.file) {

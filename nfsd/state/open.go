@@ -79,9 +79,6 @@ type OpenArgs struct {
 	Created bool
 	// Now is the time of the request.
 	Now cluster.Time
-	// Replaces lists records that are obsolete once the open is registered. The open then gets a record of
-	// its own, because they may be all that keeps a file without a name.
-	Replaces []vfs.StateID
 
 	planned answer // from PlanOpen
 }
@@ -93,7 +90,7 @@ func (m *Manager) opener(c *Client, owner []byte, f vfs.File) (*Open, openKey) {
 		o := c.opens[k]
 		switch {
 		case o == nil:
-			return m.migratedOpen(c, owner, f), k
+			return nil, k
 		case !o.named: // a restored open belongs to the first owner with its hash
 			o.owner, o.named = string(owner), true
 			return o, k
@@ -173,7 +170,7 @@ func (m *Manager) PlanOpen(c *Client, a *OpenArgs) (record vfs.State, needed boo
 		// A restored open is recorded again, because Learn may have raced with its CLOSE.
 		covered = !o.unknown && o.covers(access, deny)
 	}
-	return record, (mustRecord(access, deny) || len(a.Replaces) > 0) && !covered, proto.OK
+	return record, mustRecord(access, deny) && !covered, proto.OK
 }
 
 // Undo is called when an OPEN fails after record was stored. It returns the state that the owner
@@ -224,7 +221,7 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 		}
 		o = &Open{key: k, owner: string(a.Owner), named: true, access: a.Access, deny: a.Deny}
 		o.stateEntry = stateEntry{other: ans.Other, client: c, file: a.File, continued: c.loaded && c.v40() != nil, open: o}
-		if o.inherits = c.Restores(); o.inherits {
+		if o.inherits = c.loaded; o.inherits {
 			o.asked = mode(proto.ShareAccessRead, 0)
 		}
 		m.enter(o)
@@ -247,7 +244,6 @@ func (m *Manager) Open(c *Client, a *OpenArgs, recorded bool) (r Opened, st prot
 	if recorded {
 		o.with, o.without = o.access, o.deny
 	}
-	r.Drop = append(r.Drop, a.Replaces...)
 	if r.Stateid = o.stateid(); ans.repeated {
 		r.Stateid = ans.Stateid
 	}

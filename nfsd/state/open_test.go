@@ -99,7 +99,6 @@ func TestOpenIsRecordedWhenNeeded(t *testing.T) {
 	}{
 		{"a reader", rigV41, modeR, func(*openRig, *OpenArgs) {}, false},
 		{"a writer", rigV41, modeW, func(*openRig, *OpenArgs) {}, true},
-		{"a reader that replaces records", rigV41, modeR, func(_ *openRig, a *OpenArgs) { a.Replaces = []vfs.StateID{{1}} }, true},
 		{"a recorded writer", rigV41, modeW, recorded, false},
 		{"a recorded writer that gets another stateid", rigV40, modeW, recorded, true},
 		{"a recorded writer that inherits read access", rigV41, modeW, recordedBesideReader, true},
@@ -136,7 +135,6 @@ func TestOpenIsRecordedWhenNeeded(t *testing.T) {
 		out := r.run(a)
 		rigWant(r, k.name+" is recorded", out.stored, k.want)
 		rigWant(r, k.name+" is recorded under the stateid", out.record.Other, out.Other)
-		r.wantIDs(k.name+" replaces", out.Drop[len(out.Drop)-len(a.Replaces):], a.Replaces...)
 	}
 }
 

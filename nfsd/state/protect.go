@@ -34,16 +34,14 @@ func (m *Manager) MayManage(id uint64, caller MachineCred) proto.Status {
 	return proto.OK
 }
 
-// makeUnguessable replaces the counters in a session ID with a keyed hash. The hash covers the
-// source, so that a recovered cluster whose counters repeat never gives root an ID that others had.
+// makeUnguessable replaces the counters in a session ID with a keyed hash.
 //
 // This also protects the slots in place of NFS4ERR_CONN_NOT_BOUND_TO_SESSION. Every retry after a
 // failover would get that error, on which Linux frees the request's slot. The request would
 // then come back on another slot and execute twice.
-func (m *Manager) makeUnguessable(id *SessionID, source Source) {
+func (m *Manager) makeUnguessable(id *SessionID) {
 	mac := hmac.New(sha256.New, m.cfg.Key[:])
 	mac.Write([]byte("session"))
 	mac.Write(id[:])
-	mac.Write([]byte(source.Root))
 	copy(id[8:], mac.Sum(nil))
 }

@@ -39,9 +39,9 @@ func TestGoldenProtectedRecord(t *testing.T) {
 func TestSessionIDIsAKeyedHash(t *testing.T) {
 	m, id := newManager(), SessionID{1, 15: 2}
 	mac := hmac.New(sha256.New, m.cfg.Key[:])
-	mac.Write([]byte("session" + string(id[:]) + "192.0.2.1"))
+	mac.Write([]byte("session" + string(id[:])))
 	want := SessionID(mac.Sum(bytes.Clone(id[:8])))
-	m.makeUnguessable(&id, Source{Known: true, Root: "192.0.2.1"})
+	m.makeUnguessable(&id)
 	if id != want {
 		t.Errorf("got %x, want %x", id, want)
 	}

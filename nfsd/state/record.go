@@ -23,13 +23,11 @@ const (
 // recordProtected is a flag in the version: a MachineCred follows.
 const recordProtected = 1 << 8
 
-// recordSources is a flag in the version: each session ends with its Source.
-const recordSources = 1 << 9
-
-// Two bits of the version hold the client's Transport.
+// These flags in the version are only read, and what they say is ignored. With recordSources, each session ends with
+// a flag and the address that created it. The two bits of recordTransport say whether the client uses TLS.
 const (
-	recordTransportShift = 10
-	recordTransport      = 3 << recordTransportShift
+	recordSources   = 1 << 9
+	recordTransport = 3 << 10
 )
 
 // recordStays is a flag in the version: the client stays unless it is Linux, and a list of volumes follows the
@@ -111,11 +109,7 @@ func (m *Manager) Recorded(r Record) {
 // encode returns c's record, omitting the session without. Manager.mu is held.
 func (c *Client) encode(without *Session) []byte {
 	e := xdr.NewEncoder(make([]byte, 0, 512))
-	v, sources := max(c.delegating, recordPlain), c.hasSources()
-	if sources {
-		v |= recordSources
-	}
-	v |= c.transport.Load() << recordTransportShift
+	v := max(c.delegating, recordPlain)
 	if c.stays {
 		v |= recordStays
 	}
@@ -163,9 +157,6 @@ func (c *Client) encode(without *Session) []byte {
 		e.Uint32(s.CBCred.UID)
 		e.Uint32(s.CBCred.GID)
 		e.String(s.CBCred.Machine)
-		if sources {
-			s.Source.encode(e)
-		}
 	}
 	var ext []byte
 	if c.ext != nil {
@@ -201,9 +192,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	d := xdr.NewDecoder(record)
 	v := d.Uint32()
 	sources := v&recordSources != 0
-	v &^= recordSources
-	transport := v & recordTransport >> recordTransportShift
-	v &^= recordTransport
+	v &^= recordSources | recordTransport
 	stays := v&recordStays != 0
 	v &^= recordStays
 	recovered := v&recordRecovery != 0
@@ -219,7 +208,11 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		return nil, nil, nil, fmt.Errorf("state: client record has version %d: %w", v, cluster.EVERSION)
 	}
 	c = &Client{ID: id, confirmedRec: true, loaded: true, machine: machine}
-	c.transport.Store(transport)
+	if sources {
+		// Release 0.8 trusts whoever knows the id of a session with a source. The next CREATE_SESSION may reveal that id,
+		// so it must first store the record without sources.
+		c.changes++
+	}
 	if v > recordPlain {
 		c.delegating = v
 		c.lost.Store(true)
@@ -250,7 +243,8 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 		s.CBProgram = d.Uint32()
 		s.CBCred = CallbackCred{d.Bool(), d.Uint32(), d.Uint32(), string(d.Opaque(maxRecordText))}
 		if sources {
-			s.Source = decodeSource(d)
+			d.Bool()
+			d.Opaque(maxRecordText)
 		}
 		if n := s.Fore.MaxRequests; n == 0 || n > maxRecordSlots {
 			return nil, nil, nil, errRecord
@@ -260,7 +254,7 @@ func decode(id uint64, record []byte) (c *Client, sessions []*Session, ext []byt
 	ext = append([]byte(nil), d.Opaque(maxRecordExt)...)
 	if stays {
 		d.Skip(4 * d.Count(maxRecordVolumes, 4))
-		c.stays = !c.IsLinux()
+		c.stays = !c.isLinux()
 	}
 	if recovered {
 		c.recovery, c.reclaims = d.Uint64(), d.Bool()
@@ -315,7 +309,7 @@ func (m *Manager) load(now cluster.Time, r vfs.ClientRecord) error {
 	if m.confirmed[c.name()] != nil {
 		return fmt.Errorf("state: duplicate client name %q", c.Owner)
 	}
-	c.loadedAt, c.migrant = now, c.deriveMigrant()
+	c.loadedAt = now
 	c.obsolete = c.recovery < m.cfg.Recovery
 	c.Renew(now)
 	m.insert(c)

@@ -172,7 +172,7 @@ func (r rawExt) AppendRecord(b []byte) []byte { return append(b, r...) }
 // values. The next front-end must have each of them, and equal clients must have equal records.
 func TestRecordKeepsEveryField(t *testing.T) {
 	m := enrolManager()
-	a := ExchangeArgs{Owner: []byte("a"), Verifier: 41, Minor: 1, Peer: "192.0.2.1", Principal: Principal{6, 7}, Transport: TransportPlain}
+	a := ExchangeArgs{Owner: []byte("a"), Verifier: 41, Minor: 1, Peer: "192.0.2.1", Principal: Principal{6, 7}}
 	c, _ := enrolWith(t, m, a)
 	c.seq = 20
 	args := CreateSessionArgs{
@@ -183,10 +183,10 @@ func TestRecordKeepsEveryField(t *testing.T) {
 	reply, _ := m.CreateSession(0, args)
 	n := failOver(t, m)
 	got, s := n.Client(c.ID), n.Session(&reply.ID)
-	if got.Minor != a.Minor || got.Peer != a.Peer || got.Principal != a.Principal || got.Transport() != a.Transport {
+	if got.Minor != a.Minor || got.Peer != a.Peer || got.Principal != a.Principal {
 		t.Errorf("the client is %+v", got)
 	}
-	if got.Migrant() != c.Migrant() || got.Revoked() || !n.MayReclaim(got, 0) {
+	if got.Revoked() || !n.MayReclaim(got, 0) {
 		t.Errorf("the client is %+v", got)
 	}
 	if s.Fore != args.Fore || s.Back != args.Back || s.CBProgram != args.CBProgram || s.CBCred != args.CBCred || !s.BackAsked {

@@ -12,14 +12,13 @@ type Lesson struct {
 	Locks  []vfs.Lock  // of the client being restored
 }
 
-// Learn restores the opens and locks that a client held on a file before it was taken over, or
-// followed the volume here. If sid is the authentic stateid of a read-only open, which has no
-// record, Learn restores that open too. It returns the number of new opens, and the caller must
-// hold the file open once for each.
+// Learn restores the opens and locks that a client held on a file before it was taken over. If sid is
+// the authentic stateid of a read-only open, which has no record, Learn restores that open too. It
+// returns the number of new opens, and the caller must hold the file open once for each.
 func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.dead || !c.Restores() {
+	if c.dead || !c.loaded {
 		return 0
 	}
 	for i := range l.States {
@@ -29,7 +28,7 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 		}
 		h, _ := m.opener(c, s.Owner, l.File)
 		if len(s.Owner) == 0 { // recorded after an earlier takeover, when its owner was unknown
-			h = m.openOf(c, s.Other, l.File)
+			h = c.openOf(s.Other, l.File)
 		}
 		if m.restoreOpen(c, h, l.File, s.Other, uint32(s.Access), uint32(s.Deny), s.Owner, true) {
 			opens++
@@ -49,7 +48,7 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 		}
 		parent := vfs.StateID(s.Owner)
 		if m.table.get(parent) == nil {
-			if o := m.openOf(c, parent, l.File); o != nil {
+			if o := c.openOf(parent, l.File); o != nil {
 				m.restoreOpen(c, o, l.File, parent, 0, 0, nil, false) // the open has had a new stateid since
 			} else if m.revive(c, parent, l.File) {
 				opens++
@@ -72,6 +71,14 @@ func (m *Manager) Learn(c *Client, l *Lesson, sid Stateid) (opens int) {
 	return opens
 }
 
+// mayHaveIssued reports whether another front-end may have given a stateid to c.
+func (c *Client) mayHaveIssued(o vfs.StateID) bool { return c.loaded && otherSlot(o) == c.Slot }
+
+// openOf returns the open of f whose owner was given a stateid, or nil. c.mu is held.
+func (c *Client) openOf(other vfs.StateID, f vfs.File) *Open {
+	return c.opens[openKey{[3]byte(other[ownerAt:macAt]), f}]
+}
+
 // revive restores a read-only open from its stateid. Any further access would have had a record,
 // so it has been given up. revive reports whether the open is new, rather than an earlier
 // stateid of an existing one. c.mu is held.
@@ -80,7 +87,7 @@ func (m *Manager) revive(c *Client, other vfs.StateID, f vfs.File) bool {
 	if access == 0 {
 		return false
 	}
-	o := m.openOf(c, other, f)
+	o := c.openOf(other, f)
 	return m.restoreOpen(c, o, f, other, access, 0, nil, false)
 }
 
@@ -141,5 +148,5 @@ func (m *Manager) restoreLock(c *Client, o *Open, s *vfs.State, locks []vfs.Lock
 // a file in a snapshot. Such locks conflict with nothing and are not recorded, so the stateid
 // stays usable without any state. The caller must check the user's permission.
 func (m *Manager) InheritedLock(c *Client, sid Stateid, f vfs.File) bool {
-	return !f.Live() && c.Restores() && sid.Kind() == KindLock && m.table.get(sid.Other) == nil && m.genuine(c, sid.Other, f)
+	return !f.Live() && c.loaded && sid.Kind() == KindLock && m.table.get(sid.Other) == nil && m.genuine(c, sid.Other, f)
 }

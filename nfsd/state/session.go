@@ -39,7 +39,6 @@ type Session struct {
 	BackAsked bool // CREATE_SESSION4_FLAG_CONN_BACK_CHAN
 	CBProgram uint32
 	CBCred    CallbackCred // the credential for callbacks; under Manager.mu
-	Source    Source
 	Attached  any          // the result of Config.Attach
 	Places    *places.Pool // of the slots
 	slots     []slot
@@ -62,7 +61,6 @@ type CreateSessionArgs struct {
 	CBProgram  uint32
 	CBCred     CallbackCred
 	Principal  Principal
-	Source     Source
 }
 
 // CreateSessionResult is the result of CREATE_SESSION. It is cached to answer a retry.
@@ -101,9 +99,9 @@ func (m *Manager) CreateSession(now cluster.Time, a CreateSessionArgs) (CreateSe
 	binary.BigEndian.PutUint64(r.ID[:], c.ID)
 	binary.BigEndian.PutUint32(r.ID[8:], m.cfg.Epoch)
 	binary.BigEndian.PutUint32(r.ID[12:], m.nextSession)
-	m.makeUnguessable(&r.ID, a.Source)
+	m.makeUnguessable(&r.ID)
 	m.addSession(c, &Session{
-		ID: r.ID, Fore: r.Fore, Back: r.Back, CBProgram: a.CBProgram, CBCred: a.CBCred, Source: a.Source,
+		ID: r.ID, Fore: r.Fore, Back: r.Back, CBProgram: a.CBProgram, CBCred: a.CBCred,
 		BackAsked: r.Flags&proto.CreateSessionFlagConnBackChan != 0,
 	})
 	return r, gone
@@ -124,7 +122,7 @@ func (m *Manager) confirm(c *Client) (gone []Gone) {
 	}
 	delete(m.unconfirmed, c.name())
 	m.confirmed[c.name()] = c
-	c.confirmedRec, c.migrant = true, c.deriveMigrant()
+	c.confirmedRec = true
 	c.changes++
 	return gone
 }
@@ -145,8 +143,6 @@ func (c *Client) mayCreate(a *CreateSessionArgs) proto.Status {
 	switch {
 	case c == nil || c.obsolete:
 		return proto.ErrStaleClientid
-	case c.repeats(a) && !c.mayRepeatTo(a.Source):
-		return proto.ErrSeqMisordered
 	case c.repeats(a):
 		return proto.OK
 	case a.Sequence != c.seq+1 && (a.Sequence != c.seq || c.cached == nil):

@@ -7,24 +7,23 @@ import (
 	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
-// TestSessionIDsDiffer creates sessions that differ in only their order, their front-end or their source.
+// TestSessionIDsDiffer creates sessions that differ in only their order or their front-end.
 // Their ids must all differ, and begin with the client's id.
 func TestSessionIDsDiffer(t *testing.T) {
 	seen := map[SessionID]string{}
-	create := func(name string, m *Manager, root string) {
+	create := func(name string, m *Manager) {
 		t.Helper()
 		x, _, _ := m.ExchangeID(0, ExchangeArgs{Owner: []byte("a"), Minor: 1})
-		r, _ := m.CreateSession(0, CreateSessionArgs{ClientID: x.ClientID, Sequence: x.Sequence, Fore: asks, Source: Source{true, root}})
+		r, _ := m.CreateSession(0, CreateSessionArgs{ClientID: x.ClientID, Sequence: x.Sequence, Fore: asks})
 		if r.Status != proto.OK || seen[r.ID] != "" || binary.BigEndian.Uint64(r.ID[:]) != x.ClientID {
 			t.Errorf("%s: got %v and the id %x, which is that of %q", name, r.Status, r.ID, seen[r.ID])
 		}
 		seen[r.ID] = name
 	}
 	m := newManager()
-	create("the first", m, "")
-	create("after a failover", failOver(t, m), "")
-	create("the second", m, "")
-	create("from root", newManager(), "192.0.2.1")
+	create("the first", m)
+	create("after a failover", failOver(t, m))
+	create("the second", m)
 }
 
 // TestSessionLimitsAreNegotiated asks for more than each limit of the server, and then tries the boundaries of what is usable.

@@ -109,7 +109,7 @@ func (m *Manager) genuine(c *Client, o vfs.StateID, f vfs.File) bool {
 		f = vfs.File{}
 	}
 	mac := m.mac(c, &o, f)
-	return otherSlot(o) == c.Slot && [3]byte(o[macAt:]) == mac || m.genuineBefore(c, o, f)
+	return otherSlot(o) == c.Slot && [3]byte(o[macAt:]) == mac
 }
 
 // Genuine reports whether sid was issued to c for f, even if the state has since ended.

@@ -22,12 +22,10 @@ func TestStateidDerivationIsStable(t *testing.T) {
 	}
 }
 
-// TestStateidIsGenuineForItsClientAndFile presents stateids for other clients and files. Only the client that was given one,
-// under its present or a former id, must pass, and only for that file, unless the file did not exist yet.
+// TestStateidIsGenuineForItsClientAndFile presents stateids for other clients and files. Only the client that was given one
+// must pass, and only for that file, unless the file did not exist yet.
 func TestStateidIsGenuineForItsClientAndFile(t *testing.T) {
 	m, c, f := newManager(), &Client{ID: 10, Slot: 1}, vfs.File{Volume: 2, Ino: 5, Gen: 7}
-	moved := &Client{ID: 11, Slot: 2}
-	moved.NoteFormerIDs([]uint64{c.ID})
 	open := m.NewOther(c, KindOpen, modeR, nil, f, nil)
 	for _, k := range []struct {
 		name  string
@@ -39,7 +37,6 @@ func TestStateidIsGenuineForItsClientAndFile(t *testing.T) {
 		{"its own", c, open, f, true},
 		{"another id", &Client{ID: 11, Slot: 1}, open, f, false},
 		{"another slot", &Client{ID: 10, Slot: 2}, open, f, false},
-		{"a former id", moved, open, f, true},
 		{"another volume", c, open, vfs.File{Volume: 3, Ino: 5, Gen: 7}, false},
 		{"another inode", c, open, vfs.File{Volume: 2, Ino: 6, Gen: 7}, false},
 		{"another generation", c, open, vfs.File{Volume: 2, Ino: 5, Gen: 8}, false},

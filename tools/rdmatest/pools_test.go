@@ -4,6 +4,7 @@ package rdmatest
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -11,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestPools follows a referral to another pool, and a volume that moves there with a file open.
+// TestPools follows a referral to another pool, and moves a volume there while a file is open.
 func TestPools(t *testing.T) {
 	addDevice(t)
 	first, second := startNode(t, 1, nodeOptions{}), startNode(t, 2, nodeOptions{pool: "b"})
@@ -41,9 +42,11 @@ func TestPools(t *testing.T) {
 		if out := first.must("volume", "move", "main", "--pool", "b", "--force"); !strings.Contains(out, "may have the volume mounted") {
 			t.Errorf("volume move does not warn of the RDMA client: %s", out)
 		}
-		viaSecond(t, func() error { _, err := f.Write(data); return err })
-		got := make([]byte, 2*len(data))
-		if _, err := f.ReadAt(got, 0); err != nil || !bytes.Equal(got, bytes.Repeat(data, 2)) {
+		if _, err := f.Write(data); !errors.Is(err, unix.ESTALE) {
+			t.Errorf("a write after the move: got %v, want ESTALE", err)
+		}
+		dir := mount(t, second.addr, "/main", rdma42)
+		if got, err := os.ReadFile(dir + "/file"); err != nil || !bytes.Equal(got, data) {
 			t.Errorf("the file differs: %v", err)
 		}
 	})

@@ -20,17 +20,14 @@ var mixUpgrade = []mixEvent{
 	{"upgrade of one node in each pool", func(m *lockMix) { m.upgrade(1, 4) }},
 	{"crash between two releases", func(m *lockMix) { m.crash(poolA) }},
 	{"upgrade of the other nodes", func(m *lockMix) { m.upgrade(2, 5, 3, 6) }},
-	{"move at the old level", (*lockMix).move},
-	{"mounts at all addresses", (*lockMix).mountEverywhere},
 	{"end of the upgrade", (*lockMix).finishUpgrade},
 }
 
-// mixRound has every other event. In this order, each pool is recovered while a client has not used its moved locks,
+// mixRound has every other event. In this order, pool b is recovered while a client has not used its locks,
 // and the Kerberos user has no ticket from the restart to the recovery of pool b.
 var mixRound = []mixEvent{
 	{"move", (*lockMix).move},
-	{"a client rests in the moving volume", (*lockMix).rest},
-	{"move", (*lockMix).move},
+	{"a client rests", (*lockMix).rest},
 	{"the ticket expires", (*lockMix).expireTicket},
 	{"restart in pool a", func(m *lockMix) { m.restart(poolA) }},
 	{"seal", (*lockMix).seal},
@@ -92,51 +89,16 @@ func (m *lockMix) crash(p mixPool) {
 	m.awaitHealth()
 }
 
-// setPace gives a verb to the lockers of the moving volume that do not rest.
-func (m *lockMix) setPace(verb string) {
-	for _, l := range m.lockersIn("roving") {
-		if l.verb != "rest" {
-			l.verb = verb
-		}
-	}
-	m.order(m.lockersIn("roving"))
-}
-
-// mountEverywhere gives each client of the moving volume a mount that stays at each address. Linux frees its record of
-// an address when the last mount has left, although a lock call may still be in that record's queue (nfs4_retry_setlk).
-// Until now, the mounts of the volume main have kept the addresses that the moving volume has left.
-func (m *lockMix) mountEverywhere() {
-	var script strings.Builder
-	for volume, p := range map[string]mixPool{"main": poolA, "far": poolB} {
-		for _, address := range p.addresses {
-			fmt.Fprintf(&script, "mount -t nfs -o vers=4.2,X-mount.mkdir %[1]s:/%s /mnt/%[1]s\n", address, volume)
-		}
-	}
-	for _, l := range m.lockersIn("roving") {
-		m.guestOf(l).run(testtier.Guard, script.String())
-	}
-}
-
 func (m *lockMix) move() { m.moveWhile(func() {}) }
 
-// moveWhile moves the volume to the other pool under busy clients. It calls during once the move has begun.
+// moveWhile moves the volume to the other pool, while the clients are busy in the others. It calls during once the move has begun.
 func (m *lockMix) moveWhile(during func()) {
 	m.home = otherPool(m.home)
 	m.logf("moving to pool %s", m.home.name)
-	m.setPace("hurry")
 	args := []string{"volume", "move", "roving", "--pool", m.home.name, "--force"}
 	m.c.must(1, append(args, "--no-wait")...)
 	during()
 	m.awaitOutput(1, "is in pool "+m.home.name, args...)
-	m.setPace("work")
-}
-
-// awaitFollowers waits until each mount of the moving volume has reached its pool. That includes a locker that rests.
-func (m *lockMix) awaitFollowers() {
-	addresses := strings.Join(m.home.addresses, "|")
-	for _, l := range m.lockersIn("roving") {
-		m.guestOf(l).run(mixLimit, fmt.Sprintf("until grep -E ' %s .*,addr=(%s)' /proc/mounts; do sleep 1; done", l.dir(), addresses))
-	}
 }
 
 func (m *lockMix) crashDuringMove() {
@@ -150,9 +112,9 @@ func (m *lockMix) crashDuringMove() {
 	m.awaitHealth()
 }
 
-// rest stops one locker of the moving volume. Its client stays busy in other volumes.
+// rest stops one locker of pool b. Its client stays busy in other volumes.
 func (m *lockMix) rest() {
-	lockers := m.lockersIn("roving")
+	lockers := m.lockersIn("far")
 	for _, l := range lockers {
 		l.verb = "work"
 	}
@@ -247,9 +209,6 @@ func (m *lockMix) rule() {
 func (m *lockMix) recoverPool(p mixPool) {
 	if p.name == poolA.name {
 		m.renewTicket()
-	}
-	if p.name != m.home.name {
-		m.awaitFollowers()
 	}
 	m.awaitHealth()
 	lost := slices.Clone(p.nodes)

@@ -44,8 +44,8 @@ var (
 	poolB = mixPool{"b", []int{4, 5, 6}, []string{floating(2), floating(3)}}
 )
 
-// The volume main stays in pool a, and far in pool b. Only roving moves.
-var mixVolumes = []string{"main", "far", "roving"}
+// The volume main stays in pool a, and far in pool b. Only roving moves, and no client mounts it.
+var mixVolumes = []string{"main", "far"}
 
 // A mixLocker is a process of `work locker`, with a mount of its own.
 type mixLocker struct {
@@ -62,8 +62,7 @@ type mixLocker struct {
 // kerberosLocker runs as the user games. The other lockers run as root.
 const kerberosLocker = "main-krb5"
 
-// mixLockers gives both kernels each NFS version. Guest 1 has no session in pool b until it first follows the
-// moving volume, but guest 2 has one. The two mounts of guest 3 share one client id.
+// mixLockers gives both kernels each NFS version. The two mounts of guest 3 share one client id.
 func mixLockers() []*mixLocker {
 	return []*mixLocker{
 		{name: "main-v42a", guest: 1, volume: "main", server: floating(0), options: "vers=4.2,nconnect=2"},
@@ -75,8 +74,6 @@ func mixLockers() []*mixLocker {
 		{name: "far-v40b", guest: 2, volume: "far", server: floating(3), options: "vers=4.0"},
 		{name: "far-v3", guest: 2, volume: "far", server: floating(3), options: "vers=3"},
 		{name: "far-v42", guest: 2, volume: "far", server: floating(3), options: "vers=4.2"},
-		{name: "roving-a", guest: 1, volume: "roving", server: floating(0), options: "vers=4.2,nconnect=2"},
-		{name: "roving-b", guest: 2, volume: "roving", server: floating(1), options: "vers=4.2"},
 	}
 }
 
@@ -105,10 +102,7 @@ type lockMix struct {
 // event may name a file whose lock is held throughout.
 // The test leaves out only what the manual or the protocols rule out:
 //
-//   - Only NFSv4.2 clients without Kerberos use the volume that moves. A move waits for the locks of NFSv3
-//     and 4.0, and for Kerberos clients to unmount. It also waits for clients that take locks, so each move needs --force.
-//   - A client has another mount at the address that the volume leaves. Otherwise a lock call corrupts its kernel's memory.
-//   - A recovery of the volume's previous pool waits until the clients have followed the move.
+//   - No client uses the volume that moves, because a move releases its locks.
 //   - The Kerberos user makes no calls without a ticket, and has a ticket during a recovery of its
 //     pool, because Linux reclaims a lock with the credential of its holder.
 //   - The node that survives for a recovery has all committed changes. Otherwise the recovery would lose counts.
@@ -306,15 +300,21 @@ func (m *lockMix) perform(e mixEvent) {
 	m.counts[e.name]++
 }
 
-// checkMemory fails if a guest's kernel finds a write to freed memory. It cannot find a write to memory that was in use again.
 func (m *lockMix) checkMemory() {
+	for _, k := range m.guests {
+		k.checkMemory()
+	}
+}
+
+// checkMemory fails if a kernel that was booted with Poison finds a write to freed memory. It cannot find a write to
+// memory that was in use again.
+func (k *client) checkMemory() {
+	k.t.Helper()
 	script := fmt.Sprintf(`for cache in /sys/kernel/slab/kmalloc-*; do echo 1 >$cache/validate; done
 		flags=$(cat /proc/sys/kernel/tainted)
 		if test $((flags & %d)) != 0; then dmesg | grep -v 'Padding\|Redzone\|\( 6b\)\{16\}'; exit 1; fi`, kclient.TaintBadPage)
-	for i, k := range m.guests {
-		if _, err := k.tryQuietly(testtier.Guard, script); err != nil {
-			m.t.Fatalf("checking the kernel's memory in guest %d: %v", i+1, err)
-		}
+	if _, err := k.tryQuietly(testtier.Guard, script); err != nil {
+		k.t.Fatalf("checking the kernel's memory: %v", err)
 	}
 }
 

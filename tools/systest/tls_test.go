@@ -118,9 +118,6 @@ func TestKernelTLSReferral(t *testing.T) {
 	c.must(1, "junction", "add", "/main/j", "far")
 	k.run(testtier.Guard, explain+"echo secret >/mnt/nfs/j/file; grep '^b.lab.test:/far /mnt/nfs/j .*xprtsec=mtls' /proc/mounts")
 
-	// Linux does not pass its TLS parameters to the connection of a migrated mount.
-	if out := c.must(1, "volume", "move", "main", "--pool", "b", "--force"); !strings.Contains(out, "use TLS cannot follow") {
-		t.Errorf("volume move does not warn of TLS: %s", out)
-	}
+	c.must(1, "volume", "move", "main", "--pool", "b", "--force")
 	k.run(testtier.Guard, explain+"mkdir /tmp/new; mount -t nfs4 -o retry=0,nosharecache,xprtsec=mtls b.lab.test:/main /tmp/new; test $(cat /tmp/new/j/file) = secret")
 }

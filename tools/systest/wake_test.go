@@ -35,21 +35,17 @@ func TestNewestConnectionIsWoken(t *testing.T) {
 }
 
 // TestUnwokenClientKeepsLock freezes a server while a client with a lock awaits a reply, and drops the packets that would
-// wake that client. The client has followed a move, and Linux probes such a connection only after a minute, which is several
-// leases. Its other mount reconnects earlier, and then waits for that reply. A rival that keeps asking must not get the lock.
+// wake that client. A rival that keeps asking must not get the lock.
 func TestUnwokenClientKeepsLock(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
-	c := startInPools(t, 2, nodeConfig, "a", "a", "a", "b")
+	c := startInPools(t, 2, nodeConfig, "a", "a", "a")
 	c.must(1, "address", "add", floating(0)+"/24", "--pool", "a")
-	c.must(1, "volume", "create", "v", "--pool", "b")
+	c.must(1, "volume", "create", "v", "--pool", "a")
 	frozen := c.server(floating(0))
 	others := []int{frozen%3 + 1, (frozen+1)%3 + 1}
 	holder, rival := c.client(1, "256M"), c.client(2, "256M")
-	holder.run(testtier.Guard, "mkdir /tmp/main; mount -t nfs4 "+floating(0)+":/main /tmp/main")
-	holder.run(testtier.Guard, "mount -t nfs4 "+c.lab.HostAddr(4)+":/v /mnt/nfs")
-	c.must(1, "volume", "move", "v", "--pool", "a", "--force")
-	holder.run(testtier.Guard, "touch /mnt/nfs/lock; grep ' /mnt/nfs .*,addr="+floating(0)+"' /proc/mounts")
+	holder.run(testtier.Guard, "mount -t nfs4 "+floating(0)+":/v /mnt/nfs; touch /mnt/nfs/lock")
 	rival.run(testtier.Guard, "mount -t nfs4 "+c.lab.HostAddr(others[0])+":/v /mnt/nfs")
 	held := holder.start(10*time.Minute, `exec 3>/mnt/nfs/lock; flock 3; : >/tmp/locked
 		until test -e /tmp/frozen; do sleep 0.1; done

@@ -130,7 +130,7 @@ shard-tls:
 
 # The tests of what programs see run again with the newest kernel, which Debian's unstable suite has.
 # That kernel changes without notice, so only the full tier has this shard.
-CLIENT_TESTS    := Mounts|RealWork|Coherence|Permissions|ACLs|NFSv3|ExportEnforcement|Seal|SnapshotDirectory|Quotas|Junctions|Waiters
+CLIENT_TESTS    := Mounts|RealWork|Coherence|Permissions|ACLs|NFSv3|ExportEnforcement|Seal|SnapshotDirectory|Quotas|Junctions|Waiters|ForcedMove
 newest_PACKAGES := $(system_PACKAGES) $(tls_PACKAGES)
 newest_PROGRAMS := kernels/sid/tlshd
 shard-newest: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/sid

@@ -37,18 +37,6 @@ func (*FS) Absent(vfs.VolumeID) *vfs.Absent { return nil }
 // Suspended returns false.
 func (*FS) Suspended(vfs.VolumeID) bool { return false }
 
-// Switching returns false.
-func (*FS) Switching() bool { return false }
-
-// MovedVolumes returns nil.
-func (*FS) MovedVolumes() []vfs.VolumeID { return nil }
-
-// FormerIDs returns nil, because there are no migrants.
-func (*FS) FormerIDs(*vfs.Request, vfs.VolumeID, uint64) ([]uint64, error) { return nil, nil }
-
-// ClaimStates does nothing, because no migrant has a state.
-func (*FS) ClaimStates(*vfs.Request, vfs.File, uint64, uint64, []vfs.StateID) error { return nil }
-
 // MayCloseLater returns false.
 func (*FS) MayCloseLater(vfs.File) bool { return false }
 

@@ -38,6 +38,9 @@ type Move struct {
 // Paused reports whether no front-end may serve the volume.
 func (m Move) Paused() bool { return m.Phase == MoveSwitching || m.Phase == MoveFencing }
 
+// Undecided reports whether the move has begun and can still be cancelled.
+func (m Move) Undecided() bool { return m.Phase == MoveCopying || m.Phase == MoveSwitching }
+
 // Involves reports whether the nodes of a pool may be members of the volume's group.
 func (v *Volume) Involves(pool string) bool {
 	return pool == v.Pool || v.Move.Phase != MoveNone && (pool == v.Move.From || pool == v.Move.To)
@@ -85,15 +88,14 @@ func (c *MoveVolume) run(tx *fsm.Tx, _ *head) (cluster.Errno, []byte) {
 	if m.Step != c.Step {
 		return cluster.ECONFLICT, nil
 	}
-	undecided := m.Phase == MoveCopying || m.Phase == MoveSwitching
 	switch {
 	case m.Phase == MoveNone && c.Phase == MoveCopying && c.To != v.Pool && validPool(c.To) && !v.Orphaned():
 		m.From, m.To, m.Force = v.Pool, c.To, c.Force
-	case undecided && c.Phase == MoveCopying:
+	case m.Undecided() && c.Phase == MoveCopying:
 		m.Force = c.Force
-	case undecided && c.Phase == MoveFinishing:
+	case m.Undecided() && c.Phase == MoveFinishing:
 		m.From, m.To = m.To, m.From
-	case undecided && c.Phase == m.Phase+1:
+	case m.Undecided() && c.Phase == m.Phase+1:
 	case m.Phase == MoveFencing && c.Phase == MoveFinishing:
 		v.Pool = m.To
 	case m.Phase == MoveFinishing && c.Phase == MoveNone:

@@ -16,8 +16,7 @@ func (v View) NextClient(first uint64) (client uint64, ok bool) {
 
 // Holdings says which kinds of state a client has that it could not get back once they are released.
 type Holdings struct {
-	Locks       bool // byte-range locks or share reservations
-	Delegations bool
+	Locks bool // byte-range locks, share reservations or write delegations
 	// FinalOpens are opens that could not be repeated: those of a file without a name, and those
 	// for writing of a file whose mode denies that to its owner.
 	FinalOpens bool
@@ -29,9 +28,7 @@ func (v View) HoldingsOf(client uint64) (h Holdings) {
 	h.Locks = ok && next == client
 	v.ClientStates(client, func(ino cluster.Ino, s *State) bool {
 		switch {
-		case s.Kind == StateDelegation:
-			h.Delegations = true
-		case s.Deny != 0:
+		case s.Kind == StateDelegation, s.Deny != 0:
 			h.Locks = true
 		case s.Kind == StateOpen && !h.FinalOpens:
 			a, ok := v.Inode(ino)

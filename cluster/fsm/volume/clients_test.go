@@ -118,7 +118,7 @@ func TestHoldingsOfEachKind(t *testing.T) {
 	e.must("a", readLock(0, 0).on(writable))
 	e.remove("a", "unlinked")
 	for client, want := range map[uint64]Holdings{
-		1: {Delegations: true, FinalOpens: true}, 2: {}, 3: {FinalOpens: true}, 4: {}, 5: {Locks: true}, 6: {}, 7: {Locks: true},
+		1: {Locks: true, FinalOpens: true}, 2: {}, 3: {FinalOpens: true}, 4: {}, 5: {Locks: true}, 6: {}, 7: {Locks: true},
 	} {
 		if got := e.view.HoldingsOf(client); got != want {
 			t.Errorf("client %d has %+v, want %+v", client, got, want)

@@ -6,10 +6,9 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// A client has another id at each server. When a volume changes pools, the opens and locks of a
-// client that can follow it pass to a migrant: an id that stands for that incarnation of the client
-// at every server. They keep their stateids and stay in force. The client takes each of them over
-// under the id with which it next uses it.
+// Up to release 0.8, a move between pools passed the opens and locks of a client to a migrant: an id that stood for
+// that client at every server. The client then claimed them under its new id. TransferClients and ClaimStates remain
+// for the replay of those logs. A volume's leader releases the migrants that it finds.
 
 // firstMigrant begins the ids of migrants. They belong to no identity, and end before those of NLM.
 const firstMigrant = cluster.FirstNLMClient / 2
@@ -56,33 +55,23 @@ func parseMigrantKey(key []byte) (Migrant, bool) {
 	return m, d.Done() == nil && IsMigrant(m.ID)
 }
 
-// Migrants returns the former ids of each listed migrant.
-func (v View) Migrants() map[uint64][]uint64 {
-	all := map[uint64][]uint64{}
-	v.ascendMigrants([]byte{prefixMigrant}, func(m Migrant) { all[m.ID] = append(all[m.ID], m.Former) })
-	return all
-}
-
-// MigrantEntries returns the entries of one migrant in the list.
-func (v View) MigrantEntries(id uint64) (entries []Migrant) {
-	v.ascendMigrants(migrantPrefix(id), func(m Migrant) { entries = append(entries, m) })
-	return entries
-}
-
-func (v View) ascendMigrants(prefix []byte, fn func(Migrant)) {
+// Migrants returns the list of migrants.
+func (v View) Migrants() (all []Migrant) {
+	prefix := []byte{prefixMigrant}
 	v.Ascend(prefix, codec.AppendUpper(nil, prefix), func(key, _ []byte) bool {
 		m, ok := parseMigrantKey(key)
 		if !ok {
 			damaged("the record of migrant", m.ID)
 		}
-		fn(m)
+		all = append(all, m)
 		return true
 	})
+	return all
 }
 
-// NextMigrant returns the lowest migrant from first on that has a lock or a state.
-func (v View) NextMigrant(first uint64) (id uint64, ok bool) {
-	id, ok = v.NextClient(max(first, firstMigrant))
+// FirstMigrant returns the lowest migrant that has a lock or a state.
+func (v View) FirstMigrant() (id uint64, ok bool) {
+	id, ok = v.NextClient(firstMigrant)
 	return id, ok && IsMigrant(id)
 }
 

@@ -66,7 +66,7 @@ func TestMigrantKeepsState(t *testing.T) {
 	e.must("", ListMigrants{Remove: []Migrant{{migrant, old}}})
 	claim(g)
 	heldBy(g, migrant)
-	if id, ok := e.view.NextMigrant(0); !ok || id != migrant || len(e.view.Migrants()) != 0 {
+	if id, ok := e.view.FirstMigrant(); !ok || id != migrant || len(e.view.Migrants()) != 0 {
 		t.Errorf("the holder is %x, and the list is %v", id, e.view.Migrants())
 	}
 	e.wantErr(ListMigrants{Add: []Migrant{{ID: old}}}, cluster.EINVAL)
@@ -93,7 +93,7 @@ func TestHoldings(t *testing.T) {
 		{State{Access: ShareWrite}, 0o200, false, Holdings{}},
 		{State{Access: ShareRead}, 0o644, true, Holdings{FinalOpens: true}},
 		{State{Access: ShareRead, Deny: ShareWrite}, 0o644, false, Holdings{Locks: true}},
-		{State{Kind: StateDelegation, Access: 3, Deny: 3}, 0o644, false, Holdings{Delegations: true}},
+		{State{Kind: StateDelegation, Access: 3, Deny: 3}, 0o644, false, Holdings{Locks: true}},
 	} {
 		name := fmt.Sprint("f", i)
 		ino := e.create(name)

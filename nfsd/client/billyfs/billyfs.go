@@ -6,9 +6,9 @@
 // small reads and writes. As on a hard mount, calls wait through restarts and failovers.
 //
 // Paths continue across junctions into other pools, whose addresses the program must reach.
-// Open files and their locks follow a volume that moves. Locks cannot do so with TLS, so the move
-// waits until they are released. If the server has released a file's state, the file is opened
-// again, unless it was locked: its reads and writes then fail with EIO until Unlock.
+// A program follows a volume that moves, and the move waits for its locks unless it is forced. If the
+// server has released a file's state, the file is opened again, unless it was locked: its reads and
+// writes then fail with EIO until Unlock.
 //
 // Paths and symbolic links resolve within the root: absolute ones start there, and those
 // that climb above it fail with billy.ErrCrossedBoundary. Other errors are those of
@@ -174,7 +174,7 @@ func (s *session) disconnect() (err error) {
 			err = cmp.Or(err, closeErr)
 		}
 	}
-	main, _ := s.root.current()
+	main := s.root.current()
 	return errors.Join(err, s.servers.close(ctx, main))
 }
 

@@ -51,22 +51,20 @@ func (f *file) do(op string, access uint32, fn func() error) error {
 // use calls fn with the open file, wherever its volume is. If the server has released the open, use
 // opens the file again, unless a lock was lost too.
 func (f *file) use(fn func(*client.File) error) error {
-	var used *client.File
-	attempt := func(*client.Client) error {
-		_, used = f.handle.current()
-		return fn(used)
+	for reopened := false; ; reopened = true {
+		lost := f.handle.openFile()
+		err := f.call(f.handle, f.handle.withOpen(fn))
+		futile := reopened && !errors.Is(err, errLeftBehind)
+		if !released(err) || futile {
+			return err
+		}
+		if f.locked.Load() {
+			return syscall.EIO
+		}
+		if err := f.reopen(lost); err != nil {
+			return err
+		}
 	}
-	err := f.call(f.handle, attempt)
-	if !released(err) {
-		return err
-	}
-	if f.locked.Load() {
-		return syscall.EIO
-	}
-	if err := f.reopen(used); err != nil {
-		return err
-	}
-	return f.call(f.handle, attempt)
 }
 
 // released reports whether err says that the server no longer has the state of a file.
@@ -79,21 +77,27 @@ func released(err error) bool {
 func (f *file) reopen(lost *client.File) error {
 	h := f.handle
 	var fresh *client.File
+	var server *client.Client
 	err := f.call(h, func(c *client.Client) (err error) {
+		server = c
 		fresh, _, err = c.OpenHandle(f.ctx, h.fh, &client.OpenHow{Access: f.access, Owner: newOpenOwner()})
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	unused := fresh
 	h.mu.Lock()
-	if h.open == lost && !f.closed.Load() {
-		fresh.MoveTo(h.server)
-		h.open, unused = fresh, lost
+	unused, left := fresh, h.server != server
+	if h.open == lost && !left && !f.closed.Load() {
+		unused, left = lost, h.left
+		h.open, h.left = fresh, false
 	}
 	h.mu.Unlock()
-	_ = unused.Close(f.ctx) // so that it is not reclaimed
+	if left {
+		unused.Forget() // its server may be gone
+	} else {
+		_ = unused.Close(f.ctx) // so that it is not reclaimed
+	}
 	return nil
 }
 
@@ -226,8 +230,8 @@ func (f *file) Unlock() error {
 		if !f.locked.Load() {
 			return nil
 		}
-		_, remote := f.handle.current()
-		err := f.call(f.handle, func(*client.Client) error { return remote.Unlock(f.ctx, f.lockOwner, wholeFile) })
+		unlock := func(remote *client.File) error { return remote.Unlock(f.ctx, f.lockOwner, wholeFile) }
+		err := f.call(f.handle, f.handle.withOpen(unlock))
 		f.locked.Store(err != nil && !released(err))
 		if released(err) {
 			return syscall.EIO
@@ -252,8 +256,7 @@ func (f *file) Close() error {
 
 // closeFile closes the open file of h. If ctx ends first, the session closes it later.
 func (s *session) closeFile(ctx context.Context, h *handle) error {
-	_, remote := h.current()
-	err := s.callUntil(ctx, h, func(*client.Client) error { return remote.Close(ctx) })
+	err := s.callUntil(ctx, h, h.withOpen(func(remote *client.File) error { return remote.Close(ctx) }))
 	if ctx.Err() == nil {
 		s.release(h)
 	}

@@ -3,6 +3,7 @@ package billyfs
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -33,14 +34,36 @@ type handle struct {
 
 	mu     sync.Mutex
 	server *client.Client
-	open   *client.File // at server; nil unless the handle belongs to an open file
+	open   *client.File // nil unless the handle belongs to an open file
+	left   bool         // open belongs to a server that the volume has left
 }
 
-// current returns h's server and its open file there.
-func (h *handle) current() (*client.Client, *client.File) {
+func (h *handle) current() *client.Client {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.server, h.open
+	return h.server
+}
+
+func (h *handle) openFile() *client.File {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.open
+}
+
+// errLeftBehind is the error of an open file whose volume has moved, which releases all opens and locks.
+var errLeftBehind = fmt.Errorf("the volume has moved: %w", proto.ErrBadStateid)
+
+// withOpen returns a function for session.call that passes the open file of h to fn.
+func (h *handle) withOpen(fn func(*client.File) error) func(*client.Client) error {
+	return func(*client.Client) error {
+		h.mu.Lock()
+		open, left := h.open, h.left
+		h.mu.Unlock()
+		if left {
+			return errLeftBehind
+		}
+		return fn(open)
+	}
 }
 
 // move makes to the server of h, unless another call has moved h away from the server from.
@@ -52,7 +75,8 @@ func (h *handle) move(from, to *client.Client) {
 	}
 	h.server = to
 	if h.open != nil {
-		h.open.MoveTo(to)
+		h.open.Forget()
+		h.left = true
 	}
 }
 
@@ -64,13 +88,12 @@ func (s *session) call(h *handle, fn func(*client.Client) error) error {
 // callUntil is call with another context than the session's.
 func (s *session) callUntil(ctx context.Context, h *handle, fn func(*client.Client) error) error {
 	for backoff := retryBackoff; ; {
-		c, _ := h.current()
+		c := h.current()
 		err := fn(c)
 		absent := errors.Is(err, proto.ErrMoved)
 		if !absent && !delayed(err) {
 			return err
 		}
-		// Once one call has asked where a volume has gone, the old server only delays the others.
 		moved, followErr := s.follow(ctx, h, c)
 		switch {
 		case followErr != nil && !delayed(followErr) && (absent || moved):
@@ -177,11 +200,11 @@ func (s *session) heldHandles() []*handle {
 }
 
 // followIdle moves the held handles of c whose volumes have left it. Otherwise an idle program
-// would hang, and lose its locks, when the old pool is shut down.
+// would hang when the old pool is shut down.
 func (s *session) followIdle(c *client.Client) {
 	present := map[fsid]bool{}
 	for _, h := range s.heldHandles() {
-		if server, _ := h.current(); server == c && !present[h.volume] {
+		if h.current() == c && !present[h.volume] {
 			moved, err := s.follow(s.ctx, h, c)
 			present[h.volume] = !moved && err == nil
 		}

@@ -20,7 +20,7 @@ const (
 )
 
 // A serverSet holds one client for each server that a session has used. All have the same name
-// and verifier, by which a pool recognizes the opens and locks that a volume has brought along.
+// and verifier, by which dial recognizes two addresses of one server.
 type serverSet struct {
 	options   client.Options
 	connected func(*client.Client) // is called for each new client but the first

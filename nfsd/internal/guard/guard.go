@@ -37,23 +37,10 @@ type connection struct {
 	host       string
 	privileged bool
 	client     *exports.Client
-	views      viewCache
-	elevated   viewCache // of Guard.PrivilegedView
+	views      [len(flavors) * len(transports)]atomic.Pointer[View]
 }
-
-type viewCache [len(flavors) * len(transports)]atomic.Pointer[View]
 
 const firstUnprivilegedPort = 1024
-
-// FromPrivilegedPort reports whether conn, which may be nil, is a TCP connection that only the
-// client's root can have opened.
-func FromPrivilegedPort(conn *oncrpc.Conn) bool {
-	if conn == nil || conn.RDMA() {
-		return false
-	}
-	peer, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-	return err == nil && peer.Port() < firstUnprivilegedPort
-}
 
 func (g *Guard) newConnection(peer netip.AddrPort) *connection {
 	c := &connection{client: g.exports.Client(peer.Addr())}
@@ -102,25 +89,14 @@ func flavorIndex(cred *oncrpc.Cred) int {
 // View returns what the caller may reach under the current exports.
 func (g *Guard) View(call *oncrpc.Call) *View {
 	c := g.connection(call.Conn)
-	return g.cachedView(call, c, &c.views, c.privileged)
-}
-
-// PrivilegedView is View for a call that has proven to come from its host's root, although its
-// View IsUnprivilegedAt that host.
-func (g *Guard) PrivilegedView(call *oncrpc.Call) *View {
-	c := g.connection(call.Conn)
-	return g.cachedView(call, c, &c.elevated, true)
-}
-
-func (g *Guard) cachedView(call *oncrpc.Call, c *connection, cache *viewCache, privileged bool) *View {
 	access := c.client.Access()
 	flavor := flavorIndex(&call.Cred)
 	slot := flavor*len(transports) + int(call.Transport)
-	v := cache[slot].Load()
+	v := c.views[slot].Load()
 	if v == nil || v.access != access {
 		who := caller{
 			flavor: flavors[flavor], transport: transports[call.Transport],
-			trustedPort: privileged || call.Cred.GSS != nil, rdma: call.Conn != nil && call.Conn.RDMA(),
+			trustedPort: c.privileged || call.Cred.GSS != nil, rdma: call.Conn != nil && call.Conn.RDMA(),
 		}
 		v = newView(g, access, who)
 		v.host, v.security = c.host, v.security|uint8(slot)<<1
@@ -128,7 +104,7 @@ func (g *Guard) cachedView(call *oncrpc.Call, c *connection, cache *viewCache, p
 			v.security |= securityTrustedPort
 		}
 		v.nameHost()
-		cache[slot].Store(v)
+		c.views[slot].Store(v)
 	}
 	return v
 }

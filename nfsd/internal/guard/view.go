@@ -216,12 +216,6 @@ func (v *View) Untrusted() bool {
 	return errors.Is(v.admission, cluster.EACCES) && len(v.access.Grants) > 0
 }
 
-// IsUnprivilegedAt reports whether the caller has the address host, and does not satisfy the
-// option secure.
-func (v *View) IsUnprivilegedAt(host string) bool {
-	return v.security&securityTrustedPort == 0 && host != "" && host == v.host
-}
-
 // Undecided reports whether one of the rules that may apply to the caller waits for a name lookup.
 func (v *View) Undecided() bool { return v.undecided }
 

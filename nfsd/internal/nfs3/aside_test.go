@@ -175,8 +175,6 @@ func TestAsideBelongsToOneServer(t *testing.T) {
 	x.identity = 2
 	x.failOver()
 	equal(x, "OPEN succeeds at another server", opens(), false)
-	x.fs.Mount(vfs.Mount{ID: 1, Name: "main", Group: x.group, MoveStep: 1})
-	equal(x, "OPEN succeeds after the volume has moved there", opens(), true)
 }
 
 // TestAsideBelongsToItsMachine checks that the file is removed for every other client, and that

@@ -70,7 +70,7 @@ func (r *request) dropSharedWaiter() {
 // blocking and an earlier waiter has the turn.
 func (r *request) acquire(w lockwait.Waiter) error {
 	if r.reclaim {
-		_, err := r.cfg.Reclaim(r.ctx, r.file, r.want, nil, func() (*vfs.Lock, error) { return r.attempt(r.fenced.Lock) })
+		_, err := r.cfg.Reclaim(r.ctx, r.file, r.want, func() (*vfs.Lock, error) { return r.attempt(r.fenced.Lock) })
 		return err
 	}
 	if r.block && r.queue.Contended(w) {

@@ -54,7 +54,6 @@ type movableFS struct {
 }
 
 func (fs movableFS) Suspended(vfs.VolumeID) bool  { return fs.suspended.Load() }
-func (movableFS) Switching() bool                 { return false }
 func (movableFS) Absent(vfs.VolumeID) *vfs.Absent { return nil }
 
 func (movableFS) VolumeRoot(*vfs.Request, vfs.VolumeID) (vfs.File, vfs.Attr, error) {

@@ -24,9 +24,9 @@ func TestPanicNeedsLeaseToReply(t *testing.T) {
 				panic("a corrupt record")
 			})
 		})
-		server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: 1, Handler: handler}}})
+		server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: 1, UDP: true, Handler: handler}}})
 		addr := netip.MustParseAddrPort("127.0.0.1:2049")
-		reply := server.ServeRelayed((&oncrpc.Request{Program: 1}).Marshal(), addr, addr)
+		reply := server.ServeDatagram((&oncrpc.Request{Program: 1}).Marshal(), addr, addr)
 		if replied := reply != nil; replied != leased || server.Stats().Panics != 1 {
 			t.Errorf("leased: %v, replied: %v, %d panics", leased, replied, server.Stats().Panics)
 		}

@@ -2,7 +2,6 @@ package shared
 
 import (
 	"context"
-	"slices"
 
 	"github.com/hawserfs/hawser/vfs"
 )
@@ -14,12 +13,9 @@ import (
 // The notes and the locks that a recovery keeps were all in force together. A lock that conflicts with a note has
 // therefore been reclaimed without a note, and the note's owner displaces it.
 
-// Reclaim takes a lock during a grace period. aliases are the ids that its owner had in other pools. take tries
-// once to get the lock, and has the results of vfs.FS.Lock.
-func (id *Identity) Reclaim(
-	ctx context.Context, f vfs.File, want vfs.Lock, aliases []vfs.LockOwner, take func() (*vfs.Lock, error),
-) (*vfs.Lock, error) {
-	notes, err := id.NotedLocks(ctx, f, append(aliases, want.Owner)...)
+// Reclaim takes a lock during a grace period. take tries once to get the lock, and has the results of vfs.FS.Lock.
+func (id *Identity) Reclaim(ctx context.Context, f vfs.File, want vfs.Lock, take func() (*vfs.Lock, error)) (*vfs.Lock, error) {
+	notes, err := id.NotedLocks(ctx, f, want.Owner)
 	if err != nil {
 		return nil, err
 	}
@@ -42,14 +38,14 @@ func (id *Identity) Reclaim(
 	return conflict, err
 }
 
-// NotedLocks returns the locks of f that some owners are entitled to reclaim.
-func (id *Identity) NotedLocks(ctx context.Context, f vfs.File, owners ...vfs.LockOwner) (notes []vfs.Lock, _ error) {
+// NotedLocks returns the locks of f that an owner is entitled to reclaim.
+func (id *Identity) NotedLocks(ctx context.Context, f vfs.File, owner vfs.LockOwner) (notes []vfs.Lock, _ error) {
 	if !f.Live() {
 		return nil, nil
 	}
 	states, err := id.FS.States(vfs.NewRequest(ctx, vfs.Cred{}), f)
 	for i := range states {
-		if !slices.Contains(owners, states[i].Digest) {
+		if states[i].Digest != owner {
 			continue
 		}
 		if l, ok := states[i].NotedLock(); ok {

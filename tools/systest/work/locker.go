@@ -20,7 +20,6 @@ import (
 // once it has completed a round under that order. The verbs are:
 //
 //	work   a round about every four seconds
-//	hurry  rounds with hardly a pause
 //	rest   no use of the mount
 //	end    check the held files, and print the number of rounds
 type locker struct {
@@ -35,9 +34,8 @@ type locker struct {
 }
 
 const (
-	workPause  = 4 * time.Second
-	hurryPause = 100 * time.Millisecond
-	orderPoll  = 250 * time.Millisecond
+	workPause = 4 * time.Second
+	orderPoll = 250 * time.Millisecond
 )
 
 func runLocker(dir, name string, rivals []string) error {
@@ -56,7 +54,7 @@ func runLocker(dir, name string, rivals []string) error {
 		if verb == "end" {
 			return l.end()
 		}
-		if verb == "hurry" || verb == "work" && (number != answered || time.Now().After(due)) {
+		if verb == "work" && (number != answered || time.Now().After(due)) {
 			if err := l.round(); err != nil {
 				return fmt.Errorf("%s, round %d, at %s: %w", name, l.rounds+1, time.Now().UTC().Format(time.TimeOnly), err)
 			}
@@ -68,11 +66,7 @@ func runLocker(dir, name string, rivals []string) error {
 			}
 			answered = number
 		}
-		if verb == "hurry" {
-			time.Sleep(hurryPause)
-		} else {
-			time.Sleep(orderPoll)
-		}
+		time.Sleep(orderPoll)
 	}
 }
 

@@ -6,7 +6,7 @@ import "github.com/hawserfs/hawser/cluster/member"
 type MoveRequest struct {
 	Volume string `json:"volume"`
 	Pool   string `json:"pool,omitempty"`
-	Force  bool   `json:"force,omitempty"` // even if clients lose their locks, or could hang or crash
+	Force  bool   `json:"force,omitempty"` // even if clients lose their locks, or their mounts become stale
 	Cancel bool   `json:"cancel,omitempty"`
 }
 

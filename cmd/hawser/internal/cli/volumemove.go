@@ -20,19 +20,15 @@ func volumeMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "move NAME", Short: "Move a volume's metadata to another pool", Args: cobra.ExactArgs(1),
 		Long: "File data stays on its disks. The command first lists what clients would lose, and asks on a terminal.\n\n" +
-			"The move waits until the Linux clients with NFSv4 have unmounted all volumes of the old pool, because\n" +
-			"they could hang or crash. It also waits for the locks that cannot follow. NFSv3 clients must remount.\n" +
-			"With --force, NFSv4.1 and 4.2 clients pause for a moment and follow the volume with their locks, at that risk.\n\n" +
-			"A lock that is only held does no harm, but a program that requests or waits for one can crash its client. To\n" +
-			"protect such calls, mount a volume that stays in the old pool, with the same NFS version and the address that\n" +
-			"/proc/mounts shows as addr=. Keep that mount until the client has followed and its earlier lock calls have\n" +
-			"returned. Those calls try again only every 30 s.\n\n" +
+			"The move waits until the Linux clients with NFSv4 have unmounted all volumes of the old pool, and until no\n" +
+			"client holds a lock in the volume. With --force it waits for neither, and releases the locks. A client that\n" +
+			"still has the volume mounted then gets \"stale file handle\", as NFSv3 clients always do, and must remount.\n\n" +
 			"The cluster carries out the move, which continues if the command is interrupted. Without flags, the\n" +
 			"command shows its progress.",
 	}
 	f := cmd.Flags()
 	f.StringVar(&req.Pool, "pool", "", "the pool that should serve the volume")
-	f.BoolVar(&req.Force, "force", false, "move the volume even if clients lose their locks, or could hang or crash")
+	f.BoolVar(&req.Force, "force", false, "move the volume even if clients lose their locks, or their mounts become stale")
 	f.BoolVar(&dryRun, "dry-run", false, "list what clients would lose, and change nothing")
 	f.BoolVar(&noWait, "no-wait", false, "return once the move has started")
 	f.BoolVar(&yes, "yes", false, "skip the confirmation prompt")

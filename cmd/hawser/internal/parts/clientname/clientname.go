@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
 	"github.com/hawserfs/hawser/nfsd/state"
@@ -24,7 +23,7 @@ func Of(node *member.Node, client uint64) string {
 
 // In is Of for a registry.
 func In(r registry.View, client uint64) string {
-	record, ok := recordOf(r, client)
+	record, ok := r.Client(client)
 	if !ok {
 		return idOf(client)
 	}
@@ -49,26 +48,4 @@ func idOf(client uint64) string { return fmt.Sprintf("client %016x", client) }
 
 func describe(client uint64, name, address string) string {
 	return fmt.Sprintf("%s (%.100q at %s)", idOf(client), name, address)
-}
-
-// recordOf returns the record of a client, which has another id if it is a migrant.
-func recordOf(r registry.View, client uint64) (cluster.ClientRecord, bool) {
-	if record, ok := r.Client(client); ok {
-		return record, true
-	}
-	if volume.IsMigrant(client) {
-		return recordOfMigrant(r, client)
-	}
-	return cluster.ClientRecord{}, false
-}
-
-func recordOfMigrant(r registry.View, migrant uint64) (cluster.ClientRecord, bool) {
-	for _, i := range r.Identities() {
-		for _, record := range r.Clients(i.ID) {
-			if id, _ := state.MigrantOf(record); id == migrant {
-				return record, true
-			}
-		}
-	}
-	return cluster.ClientRecord{}, false
 }

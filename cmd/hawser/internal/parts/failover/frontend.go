@@ -229,7 +229,6 @@ func (f *FrontEnd) syncMount(id cluster.VolumeID) {
 		View:       v.View(),
 		Machine:    v.Machine,
 		Changes:    uint64(info.Changes),
-		MoveStep:   info.Move.Step,
 		Generation: v.Generation(),
 	})
 }
@@ -251,7 +250,6 @@ func (f *FrontEnd) listen(id registry.Identity) error {
 	}
 	program.DataServers, program.ClientsAt, program.ProbeClient = f.dataServers, f.clientsAt, f.probeClient
 	program.ResetClient, program.Moving = f.resetClient, f.isMoving
-	program.Relay = f.relay
 	program.Reconnect = timeToReconnect(program.Lease)
 	program.Recovery, program.EndedRecovery, program.Grace = f.grace.index, f.grace.ended, f.grace.open.Load
 	program.ServesRDMA = func(node cluster.NodeID) bool { return f.cfg.Member.RDMA(node) == member.RDMAServing }
@@ -289,8 +287,6 @@ func (f *FrontEnd) follow() {
 	f.hook(m.OnExpire(f.expire))
 	f.hook(m.OnMessage(f.message))
 	f.hook(m.OnMove(f.prepareMove))
-	f.cfg.Peer.Handle(peer.ServiceStrayCall, f.serveStray)
-	f.hook(func() { f.cfg.Peer.Handle(peer.ServiceStrayCall, nil) })
 	f.cfg.Peer.Handle(peer.ServiceSettleOpens, f.serveSettle)
 	f.hook(func() { f.cfg.Peer.Handle(peer.ServiceSettleOpens, nil) })
 	if f.holder != nil {
@@ -308,7 +304,6 @@ func (f *FrontEnd) follow() {
 		})
 	}
 	f.wg.Go(f.runGrace)
-	f.wg.Go(f.runReminders)
 	f.wg.Go(f.runWitness)
 	f.wg.Go(func() { _ = f.server.Serve() }) // Serve logs a listener's error itself
 }

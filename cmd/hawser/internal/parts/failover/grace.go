@@ -43,8 +43,6 @@ type gracePeriod struct {
 
 	returned     sync.Map // holds the registry.LockHosts that have missed a grace period, and have called since
 	hostReturned wait.Signal
-
-	spentTelling atomic.Int64 // in nanoseconds; see tellMisdirected
 }
 
 func (g *gracePeriod) load(r registry.View, pool string) {
@@ -291,7 +289,7 @@ func (k *graceKeeper) releaseUnrecorded() error {
 		return err
 	}
 	for client := range holders {
-		if _, recorded := r.Client(client); recorded || volume.IsMigrant(client) {
+		if _, recorded := r.Client(client); recorded {
 			continue
 		}
 		if err := k.files.ReleaseClient(k.ctx, client); err != nil {

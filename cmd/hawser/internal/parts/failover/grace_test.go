@@ -409,22 +409,20 @@ func TestGraceIsInterrupted(t *testing.T) {
 }
 
 // TestUnreclaimedStateIsReleased starts a front-end after the end of a grace period. It must release the holders
-// without a record, also after a failure, but not a migrant.
+// without a record, also after a failure.
 func TestUnreclaimedStateIsReleased(t *testing.T) {
 	for call, attempts := range map[string]time.Duration{
 		"none": 1, "Holders": 2, "RegistryAt": 2, "ReleaseClient": 2, "ReleaseClient, except for notes": 2,
 	} {
 		bubble.Run(t, call, func(t *testing.T) {
 			n := newGraceNode(t)
-			recorded, migrant := ourClient(1), vfs.MigrantID(1)
+			recorded := ourClient(1)
 			n.putClient(recorded, n.second)
 			n.do(&registry.UpdateGrace{Pool: "a", End: n.second})
-			n.holders = map[uint64][]byte{recorded: nil, migrant: nil, ourClient(3): nil, ourClient(4): nil}
+			n.holders = map[uint64][]byte{recorded: nil, ourClient(3): nil, ourClient(4): nil}
 			n.failing, n.failsFor = call, 2*sweepAfter
 			n.run()
-			for _, client := range []uint64{recorded, migrant} {
-				n.want(fmt.Sprint("release ", client))
-			}
+			n.want(fmt.Sprint("release ", recorded))
 			for _, client := range []uint64{ourClient(3), ourClient(4), volume.NoteClient} {
 				n.want(fmt.Sprint("release ", client), attempts*sweepAfter)
 			}

@@ -59,10 +59,6 @@ func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 		return f.storeCloses(m.Body)
 	case msgFinishClose:
 		return f.finishClose(ctx, &m)
-	case msgRemind:
-		return f.receiveReminder(&m)
-	case msgMisdirected:
-		return f.receiveMisdirected(ctx, &m)
 	case msgResetClient:
 		return f.answerResetRequest(&m)
 	case msgProbeClient:

@@ -57,7 +57,7 @@ func (f *FrontEnd) open(ctx context.Context, id registry.Identity, b *openState)
 	c.Monitor = func(ctx context.Context, server, client netip.Addr) (bool, error) {
 		return f.hosts().monitorHost(ctx, registry.LockHost{Identity: id.ID, Server: server, Client: client})
 	}
-	c.ReclaimLost, c.ReclaimMisdirected = f.reportLostReclaim, f.reportMisdirected
+	c.ReclaimLost = f.reportLostReclaim
 	c.Lost = func() {
 		// A floating address follows its registry record instead.
 		if !id.Floating() {

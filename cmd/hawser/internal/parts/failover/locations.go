@@ -41,7 +41,6 @@ func LocatePool(r registry.View, name string) vfs.Location {
 		l.Servers = append(l.Servers, ownServers(node)...)
 	}
 	if len(l.Servers) == 0 || len(pool.Addresses) == 0 {
-		l.NoFailover = len(pool.Nodes) > 1
 		return l
 	}
 	port := l.Servers[0].Port

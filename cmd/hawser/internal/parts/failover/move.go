@@ -6,7 +6,6 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/clientname"
 )
 
 // followMove applies the phase of a volume's move on a node of the given pool. A suspension starts
@@ -52,7 +51,7 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 	}
 	info, _ := r.Volume(id)
 	if info.Pool != r.NodePool(f.cfg.Self) && info.Move.Phase != registry.MoveFencing {
-		return unsettledFollowers(r, identities, id), nil
+		return state, nil // the target pool has no clients in the volume
 	}
 	suspended := f.fs.Suspended(id)
 	for _, s := range identities {
@@ -67,14 +66,4 @@ func (f *FrontEnd) prepareMove(ctx context.Context, id cluster.VolumeID) (state 
 		return state, nil
 	}
 	return state, f.fs.FlushVolume(ctx, id)
-}
-
-// unsettledFollowers is the part of the target pool before a switch. Its clients may be following the volume away from it.
-func unsettledFollowers(r registry.View, identities []*servedIdentity, id cluster.VolumeID) (state member.ClientState) {
-	for _, s := range identities {
-		if client := s.program.UnsettledFollower(id); client != 0 {
-			state.Follower = clientname.In(r, client)
-		}
-	}
-	return state
 }

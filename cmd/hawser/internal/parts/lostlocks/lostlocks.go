@@ -113,19 +113,6 @@ func (rp *Reporter) ReclaimLost(r registry.View, v Volume, l *volume.LockInfo) {
 	rp.report("a client has lost a reclaimed lock to another holder; restart its program", r, v, &x)
 }
 
-// Stranded reports a migrant's locks of a file that its client has given up.
-func (rp *Reporter) Stranded(r registry.View, v Volume, ino cluster.Ino, migrant uint64) {
-	var x loss
-	v.View().Locks(ino, func(l *volume.LockInfo) bool { return l.Client != migrant || x.add(l) })
-	rp.report("a client can no longer use or release a moved lock; end its program, and then break the lock", r, v, &x)
-}
-
-// PossiblyStranded is Stranded for a volume whose locks cannot be read.
-func (rp *Reporter) PossiblyStranded(r registry.View, volumeName string, ino cluster.Ino, migrant uint64) {
-	const message = "a client can no longer use an open file in a moved volume; end its program, and then break any lock that it has left"
-	rp.emit(message, clientname.In(r, migrant), inodeName("/"+volumeName, ino))
-}
-
 func inodeName(root string, ino cluster.Ino) string { return fmt.Sprintf("inode %d in %s", ino, root) }
 
 // Unreclaimed reports the locks that a recovery has dropped in a volume, and that no client has reclaimed.
@@ -145,8 +132,7 @@ func (rp *Reporter) Unreclaimed(r registry.View, v Volume) {
 	}
 }
 
-// isHeld reports whether the owner of a dropped lock has a lock in its range again. The note outlasts a reclaim
-// for a moment, and also if the lock has come from another pool, where its owner had another digest.
+// isHeld reports whether the owner of a dropped lock has a lock in its range again. The note outlasts a reclaim for a moment.
 func isHeld(view volume.View, dropped *volume.LockInfo) (held bool) {
 	view.Locks(dropped.Ino, func(l *volume.LockInfo) bool {
 		overlaps := l.Start <= dropped.End && dropped.Start <= l.End

@@ -106,7 +106,7 @@ func New(c Config) (*Backend, error) {
 		&diskService{member: m, routed: routed, lostAfter: c.LostAfter, reread: c.Reread, disks: c.Disks, removeDisk: removals.RemoveDisk},
 		&maintenanceService{member: m, routed: routed, process: c.Process, log: c.Logger},
 		&poolService{member: m},
-		&moveService{member: m, servesV3: slices.Contains(c.Conf.NFS.Versions, "3"), servesTLS: c.Conf.NFS.TLSCert != ""},
+		&moveService{member: m, servesV3: slices.Contains(c.Conf.NFS.Versions, "3")},
 		b.repairs,
 		&scrubService{member: m, scrubs: c.Jobs.Scrubs},
 		&inspectionService{member: m, data: c.Data, remotes: c.Remotes},

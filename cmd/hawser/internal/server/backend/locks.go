@@ -208,7 +208,7 @@ func (svc *lockService) BreakLocks(ctx context.Context, id string) (holder api.L
 	return holder, front.BreakLocks(ctx, client)
 }
 
-// clientRecords holds the records of NFSv4 clients by id, and by those of their migrants.
+// clientRecords holds the records of NFSv4 clients by id.
 type clientRecords map[uint64]cluster.ClientRecord
 
 func (svc *lockService) clientRecords(ctx context.Context) (clientRecords, error) {
@@ -224,9 +224,6 @@ func readClientRecords(r registry.View) clientRecords {
 	for _, id := range r.Identities() {
 		for _, c := range r.Clients(id.ID) {
 			all[c.ID] = c
-			if migrant, _ := state.MigrantOf(c); migrant != 0 {
-				all[migrant] = c
-			}
 		}
 	}
 	return all

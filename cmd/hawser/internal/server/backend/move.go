@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -12,14 +11,12 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/migrate"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/failover"
-	"github.com/hawserfs/hawser/vfs"
 )
 
 // moveService moves volumes between pools.
 type moveService struct {
-	member    *member.Node
-	servesV3  bool
-	servesTLS bool
+	member   *member.Node
+	servesV3 bool
 }
 
 // MoveStatus returns the progress of a volume's move.
@@ -99,9 +96,6 @@ func (svc *moveService) PreviewMove(ctx context.Context, name, pool string) (api
 	return out, nil
 }
 
-// nfsPort is the only port to which Linux follows a migration.
-const nfsPort = 2049
-
 func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	info := v.Record()
@@ -113,16 +107,10 @@ func (svc *moveService) warnings(r registry.View, v *member.Volume, pool string)
 		add("the move would have to wait, because %s", mounts)
 	}
 	if svc.servesV3 {
-		add("NFSv3 clients cannot follow the volume: they get \"stale file handle\", and must %s", remount)
-	}
-	if svc.servesTLS {
-		add("Linux clients that use TLS cannot follow the volume: they get I/O errors, and must %s", remount)
-	}
-	if slices.ContainsFunc(location.Servers, func(s vfs.Server) bool { return s.Port != nfsPort }) {
-		add("Linux clients cannot follow the volume, because pool %s does not listen on port %d: they must %s", location.Pool, nfsPort, remount)
+		add("NFSv3 clients get \"stale file handle\", and must %s", remount)
 	}
 	if from.DNSName != "" && to.DNSName == "" {
-		add("Kerberos clients cannot follow the volume, because pool %s has no DNS name: set one with `hawser pool set`", location.Pool)
+		add("Kerberos and TLS clients cannot be referred to the volume, because pool %s has no DNS name: set one with `hawser pool set`", location.Pool)
 	}
 	if obstacle := svc.member.MoveObstacle(r, v); obstacle != "" {
 		add("the move would have to wait, because %s", obstacle)

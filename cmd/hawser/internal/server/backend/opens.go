@@ -59,9 +59,6 @@ func (svc *lockService) CloseFiles(ctx context.Context, name string) (api.LockLi
 // closeOpen ends an open. A front-end that still has the open must forget it too: it would otherwise
 // grant locks under an open without a record, and the next front-end could not restore those locks.
 func (svc *lockService) closeOpen(ctx context.Context, v *member.Volume, ino cluster.Ino, s *volume.State) error {
-	if volume.IsMigrant(s.Client) {
-		return v.Commit(ctx, volume.DropStates{Refs: []volume.StateRef{{Ino: ino, Other: s.Other}}})
-	}
 	a, _ := v.View().Inode(ino)
 	return failover.CloseOpen(ctx, svc.member, s.Client, vfs.File{Volume: v.Info.ID, Ino: ino, Gen: a.Gen}, s.Other)
 }

@@ -17,7 +17,7 @@ func TestPanicIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const program = 400000
 		broken := oncrpc.HandlerFunc(func(*oncrpc.Call, *xdr.Encoder) oncrpc.AcceptStat { panic("a bug") })
-		server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: program, Handler: broken}}})
+		server := oncrpc.NewServer(oncrpc.Config{Programs: []oncrpc.Program{{Number: program, UDP: true, Handler: broken}}})
 		defer server.Close()
 		want := func(when string, reported bool) {
 			t.Helper()
@@ -32,7 +32,7 @@ func TestPanicIsAProblem(t *testing.T) {
 			t.Fatal(err)
 		}
 		addr := netip.MustParseAddrPort("127.0.0.1:2049")
-		server.ServeRelayed(call, addr, addr)
+		server.ServeDatagram(call, addr, addr)
 		time.Sleep(problem.PanicShownFor - time.Second)
 		want("after the panic", true)
 		time.Sleep(time.Second)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -25,6 +26,7 @@ func TestBillyInPools(t *testing.T) {
 	scenario(t, "junction", testtier.Seed(t), billyCrossesJunction)
 	scenario(t, "busy", testtier.Seed(t), billyFollowsWhileBusy)
 	scenario(t, "idle", testtier.Seed(t), billyFollowsWhileIdle)
+	scenario(t, "locked", testtier.Seed(t), billyDelaysMove)
 	scenario(t, "lost lock", testtier.Seed(t), billyLosesLock)
 }
 
@@ -37,13 +39,13 @@ func (c *testCluster) dialBilly(pool, dir string) *billyfs.FS {
 	return fs
 }
 
-func (c *testCluster) moveAndWait(name, pool string) {
+func (c *testCluster) moveAndWait(req api.MoveRequest) {
 	admin := c.inPool("a")[0].node
-	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: name, Pool: pool})))
+	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), req)))
 	r, err := admin.Member().RegistryAt(c.ctx())
 	c.must(err)
 	c.await(func() string {
-		if now, _ := r.VolumeByName(name); now.Pool != pool || now.Move.To != "" {
+		if now, _ := r.VolumeByName(req.Volume); now.Pool != req.Pool || now.Move.To != "" {
 			return fmt.Sprintf("the move is %+v", now.Move)
 		}
 		return ""
@@ -104,17 +106,14 @@ func billyCrossesJunction(c *testCluster) {
 	}
 }
 
-// billyFollowsWhileBusy moves a volume away and back, while one program appends to a locked file and creates directories
-// and exclusive files, and another waits for the lock. No call may fail or repeat, and the waiter must get the lock only afterwards.
+// billyFollowsWhileBusy moves a volume away and back, while a program appends to an open file and creates directories
+// and exclusive files. No call may fail or repeat.
 func billyFollowsWhileBusy(c *testCluster) {
 	c.formIdlePools()
-	fs, other := c.dialBilly("b", "/in-b"), c.dialBilly("b", "/in-b")
-	defer func() { c.must(errors.Join(fs.Close(), other.Close())) }()
-	log := c.createLocked(fs, "log")
-	rival, err := other.OpenFile("log", os.O_RDWR, 0)
+	fs := c.dialBilly("b", "/in-b")
+	defer func() { c.must(fs.Close()) }()
+	log, err := fs.Create("log")
 	c.must(err)
-	granted := make(chan error, 1)
-	go func() { granted <- rival.Lock() }()
 
 	var stop atomic.Bool
 	var workers sync.WaitGroup
@@ -143,39 +142,71 @@ func billyFollowsWhileBusy(c *testCluster) {
 		})
 	}
 	for _, pool := range []string{"c", "b"} {
-		c.moveAndWait("in-b", pool)
+		c.moveAndWait(api.MoveRequest{Volume: "in-b", Pool: pool})
 		c.run(time.Second)
-		c.wantLock(pool, "in-b/log", true)
 	}
 	stop.Store(true)
 	workers.Wait()
 	c.must(errors.Join(failures[:]...))
-	c.wantContents(other, "log", written)
-	if len(granted) > 0 {
-		c.fail("mutual exclusion is broken: the waiter has got %v", <-granted)
-	}
-	c.must(log.Unlock())
-	c.must(<-granted)
+	c.wantContents(fs, "log", written)
 }
 
-// billyFollowsWhileIdle moves a volume away from a program that holds a lock and a removed file, and makes no call. The old
-// pool is then stopped for longer than a lease. The lock must stay in force, and the files and paths must work.
+// billyFollowsWhileIdle moves a volume away from a program that has files open, and makes no call. The old
+// pool is then stopped. The files and paths must work.
 func billyFollowsWhileIdle(c *testCluster) {
 	c.formIdlePools()
 	fs := c.dialBilly("b", "/in-b")
 	defer func() { c.must(fs.Close()) }()
-	held, removed := c.createLocked(fs, "held"), c.createLocked(fs, "removed")
-	c.must(fs.Remove("removed"))
-	c.moveAndWait("in-b", "c")
+	used, err := fs.Create("used")
+	c.must(err)
+	unused, err := fs.Create("unused")
+	c.must(err)
+	c.moveAndWait(api.MoveRequest{Volume: "in-b", Pool: "c"})
 	c.run(shortLease)
 	c.inPool("b")[0].kill()
+	c.must(errOf(used.Write([]byte("x"))))
+	c.wantContents(fs, "used", "x")
+	c.must(errors.Join(used.Close(), unused.Close()))
+}
+
+// billyDelaysMove moves a volume in which one program holds a lock, and another waits for it. The move must wait until it is
+// forced. The waiter must then get the lock, an event must name the lost one, and its holder must not write any more.
+func billyDelaysMove(c *testCluster) {
+	c.formIdlePools()
+	fs, other := c.dialBilly("b", "/in-b"), c.dialBilly("b", "/in-b")
+	defer func() { c.must(errors.Join(fs.Close(), other.Close())) }()
+	held := c.createLocked(fs, "held")
+	rival, err := other.OpenFile("held", os.O_RDWR, 0)
+	c.must(err)
+	granted := make(chan error, 1)
+	go func() { granted <- rival.Lock() }()
+
+	admin, move := c.inPool("b")[0].node.Backend(), api.MoveRequest{Volume: "in-b", Pool: "c"}
+	c.must(errOf(admin.MoveVolume(c.ctx(), move)))
 	c.run(2 * shortLease)
-	c.wantLock("c", "in-b/held", true)
-	c.must(errOf(removed.Write([]byte("x"))))
+	status, err := admin.MoveStatus(c.ctx(), "in-b")
+	if err != nil || !strings.Contains(status.Waiting, "hold locks") || len(granted) > 0 {
+		c.fail("the move does not wait for the lock: %+v (error: %v)", status, err)
+	}
 	c.must(errOf(held.Write([]byte("x"))))
+
+	move.Force = true
+	c.moveAndWait(move)
+	c.must(<-granted)
+	c.wantLock("c", "in-b/held", true)
+	if _, err := held.Write([]byte("y")); !errors.Is(err, syscall.EIO) {
+		c.fail("a write under the lost lock has the result %v", err)
+	}
+	if err := held.Unlock(); !errors.Is(err, syscall.EIO) {
+		c.fail("releasing the lost lock has the result %v", err)
+	}
 	c.wantContents(fs, "held", "x")
-	c.must(held.Close())
-	c.wantLock("c", "in-b/held", false)
+	c.await(func() string {
+		if n := c.clientEvents("releasing a lock", "at 10.0.0.200", "/in-b/held"); n != 1 {
+			return fmt.Sprintf("%d events name the client and the file of the lost lock", n)
+		}
+		return ""
+	})
 }
 
 // billyLosesLock breaks the locks of a program. Its file without a lock must keep working, and the other must

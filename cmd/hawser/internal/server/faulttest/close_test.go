@@ -415,7 +415,7 @@ func rulesAfterLostClose(c *testCluster) {
 }
 
 // moveAfterLostClose moves a volume with a lost close away and back, while its client is silent. Neither move may
-// wait for the client, and the administrator must still be able to close the file.
+// wait for the client, and the first must release the open.
 func moveAfterLostClose(c *testCluster) {
 	w := newWorld(c, 3)
 	defer w.unmount()
@@ -429,7 +429,11 @@ func moveAfterLostClose(c *testCluster) {
 		administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: pool})
 		w.awaitMove(pool)
 	}
-	w.closeFiles("three", "three/lost")
+	v, err := w.leader(mainVolume).node.Member().Volume(mainVolume)
+	w.must(err)
+	if id, left := v.View().AnyClient(); left {
+		w.fail("client %x has state after the moves", id)
+	}
 }
 
 // shareAfterClose takes an NLM share that denies writes, just after a close through another node. It must be granted.

@@ -32,7 +32,7 @@ const delegatedSize = 512
 func (w *workload) startDelegationHolder(dir client.FH) {
 	at := w.c.rng.IntN(len(w.c.floating))
 	m := w.newSpecialist("holder of delegations", w.c.floating[at], nil)
-	m.callbacks, m.follows = true, true
+	m.callbacks = true
 	visitor := w.newSpecialist("visitor of delegated files", w.c.floating[(at+1)%len(w.c.floating)], nil)
 	recalls := []struct {
 		play func(*holder) (recalled bool, err error)

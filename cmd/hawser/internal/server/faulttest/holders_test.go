@@ -16,7 +16,6 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/parts/eventlog"
 	"github.com/hawserfs/hawser/internal/event"
-	"github.com/hawserfs/hawser/internal/problem"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/nlmhost"
@@ -26,9 +25,6 @@ import (
 // TestHoldersInRecovery recovers a volume with locks whose holders group 0 does not list for its pool.
 func TestHoldersInRecovery(t *testing.T) {
 	scenario(t, "unlisted", testtier.Seed(t), recoverUnlistedHolder)
-	scenario(t, "moved", testtier.Seed(t), recoverMovedHolder)
-	scenario(t, "stranded", testtier.Seed(t), func(c *testCluster) { recoverOldPool(c, true) })
-	scenario(t, "stranded, new pool down", testtier.Seed(t), func(c *testCluster) { recoverOldPool(c, false) })
 	scenario(t, "named", testtier.Seed(t), recoverWithRestartedHolder)
 	scenario(t, "chmod", testtier.Seed(t), recoverAfterChmod)
 	scenario(t, "jobs", testtier.Seed(t), recoverUnderSealAndRule)
@@ -128,123 +124,6 @@ func recoverUnlistedHolder(c *testCluster) {
 	if v.View().HasClient(volume.NoteClient) {
 		c.fail("the notes of the dropped locks remain")
 	}
-}
-
-// recoverMovedHolder moves a volume away from a client that keeps its lease in the old pool, and recovers the volume. The client's
-// locks must stay in force until it follows. An event must then name the lock that an administrator takes from it.
-func recoverMovedHolder(c *testCluster) {
-	const id = mainVolume + 2
-	c.formIdlePools()
-	admin, holder := c.inPool("b")[0].node, c.dialPool("c")
-	defer holder.Abort()
-	f := c.lockNew(holder, "in-c", "held")
-	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-c", Pool: "b"})))
-	r, err := admin.Member().RegistryAt(c.ctx())
-	c.must(err)
-	awaitRenewing := func(what string, done func() bool) {
-		c.await(func() string {
-			c.must(errOf(holder.Root(c.ctx())))
-			if !done() {
-				return what + " has not ended"
-			}
-			return ""
-		})
-	}
-	awaitRenewing("the move", func() bool {
-		now, _ := r.Volume(id)
-		return now.Pool == "b" && now.Move.To == ""
-	})
-	c.recoverInPoolB(id)
-	awaitRenewing("the grace period", func() bool { return !r.Grace("b").Open() })
-	c.run(7 * time.Second) // until what no client has reclaimed is released
-
-	rival := c.dialPool("b")
-	defer rival.Abort()
-	if conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict == nil {
-		c.fail("mutual exclusion is broken: the recovery has released a moved lock (error: %v)", err)
-	}
-	c.must(holder.Follow(c.ctx(), c.addressOf("b")))
-	c.must(f.WriteAll(c.ctx(), 0, []byte("x")))
-	c.must(f.Unlock(c.ctx(), "p", wholeFile))
-	if conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict != nil || err != nil {
-		c.fail("after the unlock, got %+v (error: %v)", conflict, err)
-	}
-
-	c.must(f.Lock(c.ctx(), "p", wholeFile))
-	c.must(errOf(admin.Backend().BreakLocks(c.ctx(), fmt.Sprintf("%016x", holder.ID()))))
-	if n := c.clientEvents("releasing a lock", "at 10.0.0.200", "/in-c/held"); n != 1 {
-		c.fail("%d events name the client and the file of the broken lock", n)
-	}
-}
-
-// recoverOldPool moves a volume away from a client with a lock, and recovers the old pool before the client has followed.
-// The client's reclaim fails. The lock must stay in force, and health and an event must name it, if need be by its inode.
-func recoverOldPool(c *testCluster, newPoolUp bool) {
-	c.formIdlePools()
-	admin := c.inPool("b")[0].node
-	c.must(errOf(admin.Backend().CreateVolume(c.ctx(), api.Volume{Name: "stays", Pool: "b"})))
-	options := client.Options{Owner: []byte("Linux NFSv4.2 holder"), Verifier: 1, Slots: 2, Dial: c.clients.Dial}
-	holder, err := client.Dial(c.ctx(), c.addressOf("b"), options)
-	c.must(err)
-	defer holder.Abort()
-	c.must(c.lockNew(holder, "in-b", "held").Close(c.ctx()))
-	open := func(nfs *client.Client) *client.File {
-		dir, err := nfs.Walk(c.ctx(), "in-b")
-		c.must(err)
-		f, _, err := nfs.Open(c.ctx(), dir, "held", &client.OpenHow{Access: proto.ShareAccessBoth, Owner: []byte("user")})
-		c.must(err)
-		return f
-	}
-	f := open(holder)
-	c.must(f.Lock(c.ctx(), "p", wholeFile))
-	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: "c", Force: true})))
-	r, err := admin.Member().RegistryAt(c.ctx())
-	c.must(err)
-	c.await(func() string {
-		c.must(errOf(holder.Root(c.ctx())))
-		if now, _ := r.Volume(mainVolume + 1); now.Pool != "c" || now.Move.To != "" {
-			return "the move has not ended"
-		}
-		return ""
-	})
-	newPool, texts := c.inPool("c")[0], []string{"break the lock", "holder", "/in-b/held"}
-	if !newPoolUp {
-		newPool.kill()
-		texts = []string{"break any lock", "holder", "inode ", " in /in-b"}
-	}
-	stays, _ := r.VolumeByName("stays")
-	c.recoverInPoolB(stays.ID)
-	c.await(func() string {
-		_, _ = holder.Root(c.ctx()) // it reclaims
-		if c.clientEvents(texts...) == 0 {
-			return "no event names the client and the file"
-		}
-		return ""
-	})
-	if !newPoolUp {
-		newPool.start()
-		c.run(5 * time.Second)
-	}
-	rival := c.dialPool("c")
-	defer rival.Abort()
-	if conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", wholeFile); conflict == nil {
-		c.fail("mutual exclusion is broken: the recovery of the old pool has released a moved lock (error: %v)", err)
-	}
-	if !newPool.node.Member().Status().Details.Has(problem.MovedLocksStranded) {
-		c.fail("health does not name the lock")
-	}
-	if newPoolUp { // another program of the same user opens and closes the file
-		followed, err := client.Dial(c.ctx(), c.addressOf("c"), options)
-		c.must(err)
-		defer followed.Abort()
-		c.must(open(followed).Close(c.ctx()))
-	}
-	list, err := newPool.node.Backend().Locks(c.ctx(), "/in-b/held")
-	c.must(err)
-	if len(list.Locks) != 1 {
-		c.fail("mutual exclusion is broken: another program's close has released the lock")
-	}
-	c.must(errOf(newPool.node.Backend().BreakLocks(c.ctx(), list.Locks[0].Client)))
 }
 
 // recoverUnderSealAndRule recovers a volume in which a seal waits for one open file, and a rule for another. Their

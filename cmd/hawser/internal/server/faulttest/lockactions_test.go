@@ -14,7 +14,6 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/lifecycle"
-	"github.com/hawserfs/hawser/nfsd/client"
 )
 
 // lockArea is the directory of each volume that has the locked files.
@@ -58,10 +57,7 @@ func startLockHosts(w *world) {
 	w.addLockArea("main")
 	w.awaitWell()
 	w.load.ctx, w.load.cancel = context.WithCancel(context.Background())
-	w.locks = &lockOracle{c: w.testCluster, roots: map[string]client.FH{}}
-	for volume, pool := range map[string]string{"main": w.pool, homeVolume(""): "", homeVolume(awayPool): awayPool} {
-		w.locks.roots[volume] = slices.Clone(w.handle(w.nfsOf(w.inPool(pool)[0]), "/"+volume))
-	}
+	w.locks = &lockOracle{c: w.testCluster}
 	newHost := func(name string, v version) *lockHost {
 		addr := netip.AddrFrom4([4]byte{10, 0, 0, byte(211 + len(w.locks.hosts))})
 		return &lockHost{oracle: w.locks, name: name, addr: addr, network: w.lan.Boot(addr), version: v, home: lockPools[w.rng.IntN(2)]}
@@ -71,8 +67,7 @@ func startLockHosts(w *world) {
 		if v == v42 {
 			h.name = "Linux NFSv4.2 " + h.name
 		}
-		h.busy = i > 2
-		if h.busy {
+		if i > 2 {
 			h.home = lockPools[i%2]
 		}
 		w.locks.hosts = append(w.locks.hosts, h)
@@ -154,7 +149,7 @@ func (w *world) asHolder(k *modelLock, what string, requests func(*hostLease) er
 	}
 }
 
-// useLock reads under an NFSv4 lock. Its host then follows the volume, if that has moved.
+// useLock reads under an NFSv4 lock.
 func useLock(w *world) bool {
 	k, ok := oneOf(w.rng, w.locks.held(func(k *modelLock) bool { return k.host.version != v3 && k.hasTicket() }))
 	if ok {
@@ -284,9 +279,6 @@ func restartHost(w *world) bool {
 		return false
 	}
 	w.note("restart %s", h)
-	if slices.ContainsFunc(locks, func(k *modelLock) bool { return k.moved }) { // the old pool may never hear of the restart
-		w.renewLastTime(h)
-	}
 	w.permitLoss(locks...)
 	h.powerOff()
 	w.bootHost(h)
@@ -323,19 +315,12 @@ func loseHost(w *world) bool {
 	return true
 }
 
-// renewLastTime renews each client lease of an NFSv4 host, which follows no move from then on. A host that is lost while it
-// may be following keeps its old lease for ten minutes. Only a renewal two seconds after its question or a failover rules that out.
+// renewLastTime renews each client lease of an NFSv4 host.
 func (w *world) renewLastTime(h *lockHost) {
-	h.staysBehind.Store(true)
-	renewAll := func() {
-		for _, pool := range lockPools {
-			l := h.leases[pool]
-			w.must(l.inTurn(l.renewIfMounted))
-		}
+	for _, pool := range lockPools {
+		l := h.leases[pool]
+		w.must(l.inTurn(l.renewIfMounted))
 	}
-	renewAll()
-	w.run(3 * time.Second)
-	renewAll()
 }
 
 // crashFrontEnd crashes the node that has the floating address of a pool.
@@ -354,21 +339,24 @@ func (w *world) crashFrontEndOf(pool string) {
 
 func (w *world) otherPool() string { return lockPools[1-slices.Index(lockPools, w.pool)] }
 
-// moveLocks moves the main volume to the other pool. The move must wait for the locks that cannot follow, unless it is forced.
+// moveLocks moves the main volume to the other pool. The move must wait for its locks, unless it is forced.
 // It must then wait for the mounts of Linux, and is forced when it has no more locks to break.
 func moveLocks(w *world) bool {
+	if w.level != 0 { // no volume moves during an upgrade
+		return false
+	}
 	takeLocks(w)
 	from, to, force := w.pool, w.otherPool(), w.rng.IntN(3) == 0
 	w.note("move the volume to pool %s with force=%v", registry.PoolTitle(to), force)
-	stranded := w.locks.held(func(k *modelLock) bool { return k.volume == "main" && k.host.version != v42 })
+	inMain := w.locks.held(func(k *modelLock) bool { return k.volume == "main" })
 	if force {
-		w.permitLoss(stranded...)
+		w.permitLoss(inMain...)
 	}
 	administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: registry.PoolTitle(to), Force: force})
 	if !force {
 		w.awaitObstacle("a lock", "hold locks")
 		w.checkLocks()
-		w.unlock(stranded...)
+		w.unlock(inMain...)
 		w.awaitObstacle("a mount", "may have the volume mounted")
 		administer(w, w.admin().MoveVolume, api.MoveRequest{Volume: "main", Pool: registry.PoolTitle(to), Force: true})
 	}
@@ -379,15 +367,10 @@ func moveLocks(w *world) bool {
 	w.awaitMove(registry.PoolTitle(to))
 	w.pool = to
 	for _, h := range w.locks.hosts {
-		if h.version != v42 {
-			h.mount("main", to)
-		}
-	}
-	for _, k := range w.locks.held(func(k *modelLock) bool { return k.volume == "main" }) {
-		k.moved = true
+		h.mount("main", to)
 	}
 	if force {
-		w.awaitLoss(stranded...)
+		w.awaitLoss(inMain...)
 	}
 	w.checkLocks()
 	return true
@@ -395,30 +378,19 @@ func moveLocks(w *world) bool {
 
 // recoverServingPool recovers the pool of the main volume, which may have arrived just before.
 func recoverServingPool(w *world) bool {
-	takeLocks(w)
 	if w.rng.IntN(3) == 0 {
 		moveLocks(w)
 	}
+	takeLocks(w)
 	return w.recoverLocks(w.pool)
 }
 
-// recoverOtherPool recovers the pool that the main volume has left. That pool must have told all holders of the move,
-// unless it fails at once.
+// recoverOtherPool recovers the pool without the main volume, which may have left just before.
 func recoverOtherPool(w *world) bool {
 	if w.rng.IntN(3) == 0 {
 		moveLocks(w)
-		w.locks.tooEarly.Store(true)
-		defer w.locks.tooEarly.Store(false)
-		return w.recoverLocks(w.otherPool())
 	}
 	takeLocks(w)
-	w.await(func() string {
-		behind := w.locks.held(func(k *modelLock) bool { return k.volume == "main" && k.host.leaseOf("main").pool != w.pool })
-		if len(behind) > 0 {
-			return fmt.Sprintf("the holder of %s is not told of the move", behind[0])
-		}
-		return ""
-	})
 	return w.recoverLocks(w.otherPool())
 }
 
@@ -444,7 +416,6 @@ func (w *world) recoverLocks(pool string) bool {
 		return err
 	})
 	w.checkLocks()
-	w.breakStrandedLocks()
 	w.endRecovery(pool, lost)
 	if sealing != nil {
 		w.endSeal(sealing)
@@ -455,23 +426,4 @@ func (w *world) recoverLocks(pool string) bool {
 	}
 	w.locks.recovering.Store(false)
 	return true
-}
-
-// breakStrandedLocks breaks the moved locks that their hosts have given up in a recovery. An event must ask for that,
-// unless the host has sent no reclaim.
-func (w *world) breakStrandedLocks() {
-	for _, k := range w.locks.held(func(k *modelLock) bool { return k.stranded.Load() }) {
-		w.note("%s is stranded", k)
-		w.await(func() string {
-			if w.clientEvents("break the lock", k.path(), k.host.addr.String()) == 0 {
-				return fmt.Sprintf("no event says that %s is stranded", k)
-			}
-			return ""
-		})
-		w.permitLoss(k)
-	}
-	for _, k := range w.locks.watched(func(k *modelLock) bool { return k.moved && !k.reliedOn.Load() }) {
-		k.ruled = false // the server may keep its open while the host has a client lease
-		w.revoke(k)
-	}
 }

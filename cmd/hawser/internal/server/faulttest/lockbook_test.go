@@ -24,7 +24,6 @@ func (a wish) conflicts(b wish) bool {
 type lockRequest struct {
 	wish
 	by      *life
-	isPost  bool      // the lock of the locker's own byte
 	process uint32    // 0 or 1
 	began   int64     // on the history's clock
 	ended   int64     // when it was refused or released; 0 while the server may hold it
@@ -47,10 +46,10 @@ type lockBook struct {
 }
 
 // ask records that a request is about to be sent.
-func (b *lockBook) ask(by *life, w wish, process uint32, isPost bool) *lockRequest {
+func (b *lockBook) ask(by *life, w wish, process uint32) *lockRequest {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r := &lockRequest{wish: w, by: by, isPost: isPost, process: process, began: b.history.now()}
+	r := &lockRequest{wish: w, by: by, process: process, began: b.history.now()}
 	b.requests = append(b.requests, r)
 	return r
 }

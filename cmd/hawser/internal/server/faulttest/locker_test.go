@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"time"
 
 	"github.com/hawserfs/hawser/internal/wait"
@@ -56,9 +55,6 @@ type lockers struct {
 
 func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 	all := &lockers{dir: dir, fh: w.create(nfs, dir, counterFile, counterSize), total: uint64(max(len(w.c.floating), int(versions)))}
-	if w.c.pool != "" {
-		all.total++ // so that at least two compete during a move
-	}
 	all.book.history, w.lockers = &w.history, all
 	for v := range versions {
 		all.counted[v] = w.duties.expect("raised the counter under a lock in %s", v)
@@ -70,10 +66,6 @@ func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 	for number := range all.total {
 		m := w.newSpecialist("locker", w.c.floating[int(number)%len(w.c.floating)], nil)
 		m.version, m.wake = w.version(int(number)+2), w.race.join()
-		if w.c.pool != "" && number == all.total-1 {
-			m.version = v42
-		}
-		m.follows = m.version == v42
 		w.run(m, func(ctx context.Context) {
 			m.live(ctx, func(l *life) error {
 				defer all.book.giveUpAll(l)
@@ -86,8 +78,8 @@ func (w *workload) startLockers(nfs *client.Client, dir client.FH) {
 
 // work takes the posts and competes for locks, until an error.
 func (k *locker) work() error {
-	if k.blocksMove() {
-		return errors.New("a volume cannot move while it has locks of this version")
+	if k.w.midMove() {
+		return errors.New("a volume cannot move while it has locks")
 	}
 	if k.version != v3 {
 		err := k.do("OPEN of the counter", func(ctx context.Context) (err error) {
@@ -99,7 +91,7 @@ func (k *locker) work() error {
 		}
 	}
 	posts := map[wish]*heldLock{}
-	for !k.blocksMove() {
+	for !k.w.midMove() {
 		err := k.takePosts(posts)
 		if err == nil && !k.w.midMove() && (k.w.moving() || k.rng.IntN(4) == 0) {
 			err = k.passPost(posts)
@@ -127,53 +119,12 @@ func (k *locker) work() error {
 	return nil
 }
 
-// blocksMove reports whether a move would wait for the locker's locks.
-func (k *locker) blocksMove() bool { return !k.follows && k.w.midMove() }
-
 // stayIdle sends nothing until well after a failover, so that the next node must keep the locks of a
 // client from which it has not heard. It ends early if the scenario waits for the clients.
 func (k *locker) stayIdle() {
 	end := time.Now().Add(2 * burstFor)
 	for time.Now().Before(end) && !k.w.awaited.Load() && k.ctx.Err() == nil {
 		wait.Sleep(k.ctx, 250*time.Millisecond)
-	}
-}
-
-// awaitFollowerPosts returns the locks of their own bytes that two clients hold, which keep them
-// during a move. It must be called when that is about to begin.
-func (w *workload) awaitFollowerPosts() (posts []*lockRequest) {
-	w.awaited.Store(true)
-	defer w.awaited.Store(false)
-	w.c.await(func() string {
-		posts = w.lockers.book.reliedOn(func(r *lockRequest) bool {
-			return r.by.follows && r.isPost
-		})
-		if len(posts) < 2 {
-			return "two lockers that follow a volume have yet to take their posts"
-		}
-		return ""
-	})
-	return posts
-}
-
-// testPosts checks that a new client of an address finds those posts locked that their holders still rely on.
-func (w *workload) testPosts(addr netip.Addr, posts []*lockRequest) {
-	m := w.newMount(addr, nil)
-	m.version = v42
-	defer m.close()
-	for _, post := range posts {
-		var conflict *client.Denied
-		tested := m.insist(w.c.ctx(), "LOCKT", func(ctx context.Context) (err error) {
-			conflict, err = m.nfs.TestLock(ctx, w.lockers.fh, "tester", post.lockRange())
-			return err
-		})
-		if !tested {
-			w.c.fail("a lock cannot be tested after the move: %s", m.progress())
-		}
-		held := w.lockers.book.reliedOn(func(r *lockRequest) bool { return r == post })
-		if conflict == nil && len(held) > 0 {
-			w.c.fail("mutual exclusion is broken: the move has released %s", post)
-		}
 	}
 }
 
@@ -296,7 +247,7 @@ func (k *locker) doFirmly(what string, r request) error {
 
 // acquire asks for a lock without waiting. It returns nil if the lock is not granted.
 func (k *locker) acquire(w wish, process uint32) (*heldLock, error) {
-	r := k.book.ask(k.life, w, process, w == k.postsOf(k.number)[0])
+	r := k.book.ask(k.life, w, process)
 	lock, unlock := k.requestsFor(w, process)
 	var refused bool
 	err := k.doFirmly(fmt.Sprintf("the lock %+v", w), func(ctx context.Context) error {

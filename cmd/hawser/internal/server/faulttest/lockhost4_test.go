@@ -76,8 +76,6 @@ func (l *hostLease) establish() (err error) {
 	return nil
 }
 
-var errLeaseMoved = errors.New("the request is delayed, and a volume has moved")
-
 // request sends a compound until the server has executed it, and passes its results to take.
 func (l *hostLease) request(build func(*client.Compound), take func(*client.Results) error) error {
 	for {
@@ -98,9 +96,6 @@ func (l *hostLease) request(build func(*client.Compound), take func(*client.Resu
 			err = take(r)
 		}
 		r.Release()
-		if errors.Is(err, proto.ErrDelay) && l.reclaimed && l.flags&proto.Seq4StatusLeaseMoved != 0 && l.host != l.host.oracle.rival {
-			return errLeaseMoved
-		}
 		again := hasStatus(err, proto.ErrDelay, proto.ErrGrace, proto.ErrRetryUncachedRep, proto.ErrSeqFalseRetry)
 		if !again || !wait.Sleep(l.host.ctx, 250*time.Millisecond) {
 			return err
@@ -206,8 +201,6 @@ func (l *hostLease) renew() error {
 	return l.request(func(ops *client.Compound) {
 		if l.host.version == v40 {
 			ops.Renew(l.id)
-		} else if l.host.busy && l.pool == l.host.home {
-			ops.PutFH(l.host.oracle.roots[homeVolume(l.pool)]).Readdir(0, 0, 1024)
 		}
 	}, (*client.Results).Err)
 }
@@ -221,56 +214,6 @@ func (l *hostLease) unmount() error {
 		_ = l.request(func(ops *client.Compound) { ops.Op(proto.OpDestroyClientid).Uint64(id) }, (*client.Results).Err)
 	}
 	return nil
-}
-
-// followMain probes the main volume. If that has left the pool, the host continues in the new one with the same stateids.
-func (l *hostLease) followMain() error {
-	h, root := l.host, l.host.oracle.roots["main"]
-	if h.leaseOf("main") != l {
-		return nil
-	}
-	probe := func(ops *client.Compound) { ops.PutFH(root).Plain(proto.OpGetfh) }
-	if err := l.do(func() error { return l.request(probe, (*client.Results).Err) }); !errors.Is(err, proto.ErrMoved) {
-		return nil // the next request meets any other error again
-	}
-	defer l.rebindIfAsked()
-	var attrs client.Attrs
-	var malformed error
-	decode := func(d *xdr.Decoder) { attrs, malformed = client.GetAttrs(d) }
-	err := l.do(func() error {
-		return l.request(func(ops *client.Compound) {
-			ops.PutFH(root).Getattr(proto.AttrFsid, proto.AttrFSLocations)
-		}, resultOf(decode, proto.OpPutfh, proto.OpGetattr))
-	})
-	if err = errors.Join(err, malformed); err != nil {
-		return err
-	}
-	for _, next := range h.leases {
-		isNext := func(at client.FSLocation) bool { return at.Servers[0] == next.server.Addr().String() }
-		if next != l && slices.ContainsFunc(attrs.FSLocations.Locations, isNext) {
-			return next.inTurn(func() error {
-				err := next.do(func() error { return nil })
-				h.mount("main", next.pool)
-				return err
-			})
-		}
-	}
-	return nil // it is still here
-}
-
-// rebindIfAsked binds the connection to the session if the latest reply has asked for that. Linux does so after a migration.
-func (l *hostLease) rebindIfAsked() {
-	if l.session == nil || l.flags&proto.Seq4StatusCBPathDownSession == 0 {
-		return
-	}
-	ops := client.NewCompound()
-	e := ops.Op(proto.OpBindConnToSession)
-	e.FixedOpaque(l.session)
-	e.Uint32(proto.CDFCFore)
-	e.Bool(false) // no RDMA
-	if r, err := l.transmit(ops); err == nil {
-		r.Release() // the next request meets any error again
-	}
 }
 
 // lock4 opens and locks a file, or takes the one of these steps that is missing. Each file has owners of its own.

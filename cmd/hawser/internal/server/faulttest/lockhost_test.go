@@ -14,13 +14,11 @@ import (
 	"github.com/hawserfs/hawser/internal/testutil/memnet"
 	"github.com/hawserfs/hawser/internal/wait"
 	"github.com/hawserfs/hawser/nfsd/client"
-	"github.com/hawserfs/hawser/nfsd/proto"
 )
 
 // A lockHost is a client machine of the model. It treats its locks as Linux does, which package client does not:
 //
 //   - It has a client lease in each pool where it has a mount, and renews those in the background.
-//   - It follows a volume only when it uses that, or when a reply has SEQ4_STATUS_LEASE_MOVED.
 //   - It gives up a lock whose reclaim fails.
 //   - It sends nothing for a user whose Kerberos ticket has expired. The servers see AUTH_SYS throughout.
 type lockHost struct {
@@ -29,11 +27,9 @@ type lockHost struct {
 	addr    netip.Addr
 	network *memnet.Host
 	version version
-	busy    bool   // its programs work in its home volume, so it sends no lone SEQUENCE there
 	home    string // the pool of a volume that it never unmounts
 
 	ticketExpired atomic.Bool
-	staysBehind   atomic.Bool // it ignores SEQ4_STATUS_LEASE_MOVED
 
 	// These change only while the host is down.
 	boots   uint32
@@ -53,7 +49,6 @@ func (h *lockHost) boot(mainPool string, every time.Duration, tend func(*hostLea
 	c := h.oracle.c
 	h.boots++
 	h.ticketExpired.Store(false)
-	h.staysBehind.Store(false)
 	h.mounts, h.leases = map[string]string{"main": mainPool, homeVolume(h.home): h.home}, map[string]*hostLease{}
 	h.ctx, h.cancel = context.WithCancel(c.load.ctx)
 	for pool := range c.addresses {
@@ -91,24 +86,10 @@ func (h *lockHost) mount(volume, pool string) {
 	h.mounts[volume] = pool
 }
 
-// inVolume makes requests in a volume, which an NFSv4.2 host follows if it has moved.
+// inVolume makes requests in a volume.
 func (h *lockHost) inVolume(volume string, requests func(*hostLease) error) error {
-	for {
-		l, followed := h.leaseOf(volume), false
-		err := l.inTurn(func() error {
-			if followed = h.leaseOf(volume) != l; followed {
-				return nil
-			}
-			err := l.do(func() error { return requests(l) })
-			if followed = h.version == v42 && (errors.Is(err, proto.ErrMoved) || errors.Is(err, errLeaseMoved)); followed {
-				return l.followMain()
-			}
-			return err
-		})
-		if err != nil || !followed {
-			return err
-		}
-	}
+	l := h.leaseOf(volume)
+	return l.inTurn(func() error { return l.do(func() error { return requests(l) }) })
 }
 
 // A hostLease is what a host has in one pool. Its fields belong to whoever has the turn.
@@ -185,13 +166,7 @@ func (l *hostLease) keep() error {
 	case l.pool != h.home && h.leaseOf("main") != l:
 		return l.unmount()
 	}
-	if err := l.do(l.renew); err != nil && !errors.Is(err, errLeaseMoved) {
-		return err
-	}
-	if l.flags&proto.Seq4StatusLeaseMoved != 0 && !h.staysBehind.Load() {
-		return l.followMain()
-	}
-	return nil
+	return l.do(l.renew)
 }
 
 // renewIfMounted renews the client lease, if the host has one in the pool.
@@ -213,7 +188,7 @@ func (l *hostLease) noteLoss() {
 
 // reclaim reclaims the locks that the server has dropped, and gives up those for which that fails.
 func (l *hostLease) reclaim() error {
-	for _, k := range slices.DeleteFunc(l.locks(), func(k *modelLock) bool { return k.progress == locked || k.stranded.Load() }) {
+	for _, k := range slices.DeleteFunc(l.locks(), func(k *modelLock) bool { return k.progress == locked }) {
 		err := errTicketExpired
 		if k.hasTicket() {
 			err = l.lock(k, true)

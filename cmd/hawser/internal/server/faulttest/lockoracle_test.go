@@ -24,11 +24,7 @@ type lockOracle struct {
 	c          *testCluster
 	hosts      []*lockHost
 	rival      *lockHost
-	roots      map[string]client.FH // by volume
 	recovering atomic.Bool
-	// tooEarly is set while a pool is recovered that has failed before it could tell its clients of a move. Linux then
-	// sends its reclaims to the wrong pool, and can no longer use those locks. They must stay in force all the same.
-	tooEarly atomic.Bool
 
 	mu    sync.Mutex
 	locks []*modelLock // those that are granted, and have not been seen to end
@@ -49,7 +45,6 @@ type modelLock struct {
 
 	// Only the scenario's goroutine uses these.
 	sealed   bool
-	moved    bool   // with its volume
 	listedAs string // the holder's id in `hawser locks list`
 
 	// These belong to the host's turn.
@@ -58,7 +53,6 @@ type modelLock struct {
 	openSeq, lockSeq uint32
 
 	reliedOn atomic.Bool
-	stranded atomic.Bool  // the host's kernel has given it up, but the program does not know that
 	seenHeld atomic.Int64 // when the rival began its latest test that found the lock, in Unix nanoseconds
 	seenFree atomic.Bool
 }
@@ -124,12 +118,8 @@ func (o *lockOracle) mustReclaim(k *modelLock) {
 	}
 }
 
-// giveUp is called when a reclaim has failed. That is permitted only without a ticket, or if it has gone to the wrong pool.
+// giveUp is called when a reclaim has failed. That is permitted only without a ticket.
 func (o *lockOracle) giveUp(k *modelLock, cause error) {
-	if o.tooEarly.Load() && errors.Is(cause, proto.ErrMoved) {
-		k.stranded.Store(true)
-		return
-	}
 	if !errors.Is(cause, errTicketExpired) {
 		o.violate("the server has lost its state within its lease: %s cannot be reclaimed: %v", k, cause)
 	}

@@ -31,7 +31,6 @@ type mount struct {
 	owner     []byte      // names an NFSv4 client that keeps its name when it restarts; otherwise nil
 	callbacks bool        // it has a back channel
 	pipelines bool        // it has several WRITEs in flight, and takes a delayed one for doubtful (shared.Identity.MayRepeatWrite)
-	follows   bool        // it keeps its state when the volume moves
 	wake      wait.Signal // is notified at each step of the scenario; may be nil
 
 	// Only the mount's goroutine uses these.
@@ -161,12 +160,9 @@ func (m *mount) send(ctx context.Context, r request) (inDoubt bool, err error) {
 	_, after, _ := m.nfs.Stats()
 	// A request that was repeated in a new session may have executed in the old one too.
 	repeated := after != before
-	if errors.Is(err, proto.ErrMoved) || m.version == v3 && errors.Is(err, proto.ErrStale) && m.w.moving() {
+	if errors.Is(err, proto.ErrMoved) || m.version != v42 && errors.Is(err, proto.ErrStale) && m.w.moving() {
 		to := *m.w.movingTo.Load()
 		m.referred = to[m.id%len(to)]
-		if m.follows && !repeated {
-			return false, err // life.do follows the volume
-		}
 		m.close()
 		// Without a session, the referral can be the answer to a retransmission.
 		return repeated || m.version != v42, err

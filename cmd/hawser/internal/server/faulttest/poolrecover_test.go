@@ -35,7 +35,7 @@ func TestPoolRecover(t *testing.T) {
 	plays := map[string]func(*testCluster){
 		"lost": (*testCluster).recoverLostPool, "interrupted": (*testCluster).interruptPoolRecovery, "stale": (*testCluster).recoverStalePool,
 		"blocked": (*testCluster).blockPoolRecovery, "locks": (*testCluster).recoverStaleLocks, "grace": (*testCluster).moveDuringGrace,
-		"vanished": (*testCluster).recoverWithVanishedHosts, "moved": (*testCluster).recoverAfterMove,
+		"vanished": (*testCluster).recoverWithVanishedHosts,
 	}
 	for _, name := range testtier.Slice(t, 1, sortedKeys(plays)) {
 		scenario(t, name, testtier.Seed(t), func(c *testCluster) {
@@ -358,79 +358,6 @@ func (c *testCluster) moveDuringGrace() {
 		}
 		return ""
 	})
-}
-
-// recoverAfterMove moves a volume under a client with locks and deny modes, and twice recovers another volume of
-// the new pool. The old state stays in the moved volume, and must not obstruct the reclaims: one file's belongs
-// to the client's old id, and the other's still to its migrant. A file without a name must survive.
-func (c *testCluster) recoverAfterMove() {
-	c.formPools("abc")
-	admin := c.inPool("b")[0].node
-	at := func(pool string) string { return netip.AddrPortFrom(c.addresses[pool][0], nfsPort).String() }
-	holder, err := client.Dial(c.ctx(), at("c"), client.Options{Slots: 2, Dial: c.clients.Dial})
-	c.must(err)
-	defer holder.Abort()
-	dir, err := holder.Walk(c.ctx(), "in-c")
-	c.must(err)
-	all := client.Range{Type: proto.WriteLt, Length: math.MaxUint64}
-	var files []*client.File
-	for _, name := range []string{"used", "unused"} {
-		f, _, err := holder.Open(c.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessBoth, Deny: proto.ShareDenyWrite, Create: true})
-		c.must(err)
-		c.must(f.Lock(c.ctx(), "p", all))
-		files = append(files, f)
-	}
-	c.load.create(holder, dir, "removed", 1)
-	removed, _, err := holder.Open(c.ctx(), dir, "removed", nil)
-	c.must(err)
-	c.must(errOf(holder.Remove(c.ctx(), dir, "removed")))
-	r, err := admin.Member().RegistryAt(c.ctx())
-	c.must(err)
-	c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-c", Pool: "b"})))
-	c.await(func() string {
-		if now, _ := r.Volume(mainVolume + 2); now.Pool != "b" || now.Move.To != "" {
-			return fmt.Sprintf("the move is %+v", now.Move)
-		}
-		return ""
-	})
-	c.must(holder.Follow(c.ctx(), at("b")))
-	c.must(files[0].WriteAll(c.ctx(), 0, []byte("x")))
-
-	wantLocked := func(want bool) {
-		rival, err := client.Dial(c.ctx(), at("b"), client.Options{Slots: 2, Dial: c.clients.Dial})
-		c.must(err)
-		defer rival.Close(c.ctx()) // or else the next grace period would wait for it
-		for i, f := range files {
-			conflict, err := rival.TestLock(c.ctx(), f.FH(), "p", all)
-			if err != nil || (conflict != nil) != want || want && conflict.Client != holder.ID() {
-				c.fail("the lock of file %d is %+v (%v), and its client has the id %x", i, conflict, err, holder.ID())
-			}
-		}
-	}
-	for range 2 {
-		info, _ := r.Volume(mainVolume + 1)
-		c.must(admin.Member().StopVolume(c.ctx(), info, admin.Member().Survey(c.ctx(), r, info)))
-		for range 7 { // until the grace period has ended, and what no client has reclaimed is released
-			c.run(5 * time.Second)
-			c.must(errOf(holder.Root(c.ctx())))
-		}
-		wantLocked(true)
-	}
-	for _, f := range files {
-		c.must(f.WriteAll(c.ctx(), 0, []byte("y")))
-		c.must(f.Unlock(c.ctx(), "p", all))
-	}
-	wantLocked(false)
-	c.must(errOf(calls4{holder}.read(c.ctx(), target{fh: removed.FH(), state: removed.Stateid()}, 0, 1)))
-	for _, f := range append(files, removed) {
-		c.must(f.Close(c.ctx()))
-	}
-	v, err := admin.Member().Volume(mainVolume + 2)
-	c.must(err)
-	c.run(time.Second)
-	if id, left := v.View().AnyClient(); left {
-		c.fail("client %x has state although all files are closed", id)
-	}
 }
 
 // vanishedHosts are the NFSv3 clients that never answer a notice.

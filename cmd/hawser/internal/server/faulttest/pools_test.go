@@ -93,7 +93,6 @@ func (c *testCluster) moveVolume(pool string, phase registry.MovePhase, fault fu
 	c.note("move the volume to pool %s, with a fault in phase %v", pool, phase)
 	to, watcher := c.addresses[pool], c.inPool(c.pool)[0].node.Member()
 	c.load.movingTo.Store(&to)
-	posts := c.load.awaitFollowerPosts()
 	_, err := c.pick(c.machines).node.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "main", Pool: pool})
 	c.must(err)
 	for end := time.Now().Add(patience); ; time.Sleep(tick) {
@@ -119,9 +118,8 @@ func (c *testCluster) moveVolume(pool string, phase registry.MovePhase, fault fu
 		}
 		return ""
 	})
-	c.load.testPosts(c.pick(c.inPool(pool)).addr, posts)
 	c.load.moved.Store(true)
-	c.run(3 * time.Second) // the holders release those locks, and all versions compete again
+	c.run(3 * time.Second) // the lockers compete again
 	c.load.awaitProgress()
 	c.await(func() string {
 		for _, m := range c.inPool(c.pool) {
@@ -151,8 +149,8 @@ func (c *testCluster) breakLocksOfNFSv3() {
 	}
 }
 
-// TestVolumeMove interrupts each phase of a move. The clients follow it, their history must stay
-// linearizable, and those of NFSv4.2 must keep their locks.
+// TestVolumeMove interrupts each phase of a move. The clients continue in the new pool, and their history must
+// stay linearizable.
 func TestVolumeMove(t *testing.T) {
 	faults := map[string]func(*testCluster){
 		"leader": func(c *testCluster) { c.leader(mainVolume).kill() },

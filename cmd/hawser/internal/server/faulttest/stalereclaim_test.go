@@ -22,7 +22,6 @@ func TestStaleReclaim(t *testing.T) {
 		"unreclaimed":    func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseInRecovery, 1) },
 		"two recoveries": func(c *testCluster) { reclaimLostLock(c, (*staleHolder).loseByBreak, 2) },
 		"NFSv4":          reclaimBrokenLock4,
-		"migrant":        reclaimAgainstMigrant,
 	} {
 		scenario(t, name, testtier.Seed(t), play)
 	}
@@ -176,28 +175,4 @@ func reclaimBrokenLock4(c *testCluster) {
 	if n := c.clientEvents("reclaimed lock", fmt.Sprintf("%016x", stale.ID()), "/in-b/f"); n != 1 {
 		c.fail("%d events name the client and the file of the stale reclaim", n)
 	}
-}
-
-func reclaimAgainstMigrant(c *testCluster) {
-	h := newStaleHolder(c)
-	admin, holder := c.inPool("a")[0].node, c.dialPool("c")
-	defer holder.Abort()
-	r, err := admin.Member().RegistryAt(c.ctx())
-	c.must(err)
-	move := func(pool string) {
-		c.must(errOf(admin.Backend().MoveVolume(c.ctx(), api.MoveRequest{Volume: "in-b", Pool: pool, Force: true})))
-		c.await(func() string {
-			c.must(errOf(holder.Root(c.ctx())))
-			if v, _ := r.Volume(mainVolume + 1); v.Pool != pool || v.Move.To != "" {
-				return fmt.Sprintf("the move to %s has not ended", pool)
-			}
-			return ""
-		})
-	}
-	move("c")
-	h.lockInstead(holder)
-	move("b")
-	h.recoverVolume()
-	h.lock(lostByte, true, nlmDenied)
-	h.expectDefeat()
 }

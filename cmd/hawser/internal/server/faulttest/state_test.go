@@ -66,22 +66,10 @@ func hasLostState(err error) bool {
 // do makes a request that renews the lease. After an error, the life must end.
 func (l *life) do(what string, r request) error {
 	err := l.doIdly(what, r)
-	for l.follows && l.nfs != nil && errors.Is(err, proto.ErrMoved) {
-		err = l.followVolume()
-		if err == nil {
-			err = l.doIdly(what, r)
-		}
-	}
 	if err == nil {
 		l.complete()
 	}
 	return err
-}
-
-// followVolume takes the client and its state to the pool to which it has been referred.
-func (l *life) followVolume() error {
-	defer l.timeOutRepeatedly()()
-	return l.nfs.Follow(l.ctx, l.server().String())
 }
 
 // doIdly is like do, but the request does not count as progress.
@@ -99,7 +87,7 @@ func (l *life) doIdly(what string, r request) error {
 		return errLapsed
 	case lost && l.began.UnixNano() < l.w.c.recovered.Load():
 		return errors.New("a recovery has replaced the client id")
-	case lost && (l.follows || !l.w.moving()):
+	case lost && !l.w.moving():
 		l.violate("the server has lost its state within its lease: %s ends with %v, after %d new client ids", what, err, restarts)
 	}
 	if err == nil && inDoubt {

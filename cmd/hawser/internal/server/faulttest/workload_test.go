@@ -99,7 +99,7 @@ func (w *workload) version(i int) version { return version(i+w.rotation) % versi
 // moving reports whether the volume moves, or has moved since the clients have started.
 func (w *workload) moving() bool { return w.movingTo.Load() != nil }
 
-// midMove reports whether the volume moves, or its locks have yet to be tested afterwards.
+// midMove reports whether the volume moves, so that no client may take a lock.
 func (w *workload) midMove() bool { return w.moving() && !w.moved.Load() }
 
 func (w *workload) mkdir(nfs *client.Client, parent client.FH, name string) client.FH {

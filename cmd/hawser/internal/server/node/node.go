@@ -265,7 +265,7 @@ func (n *Node) memberConfig() member.Config {
 	m.ClientNetwork = n.clientNetwork()
 	m.DirDisk, m.DirDevice = disk.ClassOf(c, c.Node.Data), disk.DeviceOf(c.Node.Data)
 
-	m.MigrantOf, m.PeerAtRisk = state.MigrantOf, state.PeerAtRisk
+	m.PeerAtRisk = state.PeerAtRisk
 	m.NameHolder = clientname.OfHolder
 	m.Releasing = func(r registry.View, v *member.Volume, client uint64) { n.lostLocks.Releasing(r, v, client) }
 

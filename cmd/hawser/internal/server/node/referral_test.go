@@ -85,17 +85,20 @@ func TestReferrals(t *testing.T) {
 		a.refers("/back", "deep", "/", "/deep", b)
 
 		// Any handle of the volume is absent here, as after a move.
-		_, err = nfs.Mkdir(ctx, file, "x", 0o755)
-		a.is("CREATE", err, proto.ErrMoved)
-		_, err = nfs.Getattr(ctx, file, proto.AttrFsid)
-		a.is("GETATTR", err, proto.ErrMoved)
 		want := proto.ErrMoved
-		if options.Minor == 2 {
-			want = proto.ErrXdev // as for a COPY, which Linux then does by itself
+		if options.V40 {
+			want = proto.ErrStale // the client could be Linux
 		}
+		_, err = nfs.Mkdir(ctx, file, "x", 0o755)
+		a.is("CREATE", err, want)
+		_, err = nfs.Getattr(ctx, file, proto.AttrFsid)
+		a.is("GETATTR", err, want)
 		_, err = nfs.Link(ctx, file, a.walk("/main"), "x")
 		a.is("an absent saved handle", err, want)
-		if got, err := a.locations(client.NewCompound().PutFH(file), proto.OpPutfh); err != nil || got.FSLocations.Root != "/far" {
+		got, err := a.locations(client.NewCompound().PutFH(file), proto.OpPutfh)
+		if options.V40 {
+			a.is("fs_locations of a handle", err, want)
+		} else if err != nil || got.FSLocations.Root != "/far" {
 			t.Errorf("fs_locations of a handle: %+v, %v", got.FSLocations, err)
 		}
 

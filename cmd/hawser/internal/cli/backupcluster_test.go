@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -494,4 +495,31 @@ func TestRestoreOfOlderInnerVolumes(t *testing.T) {
 		"junction /main/public/j to volume draft is omitted")
 	g.says("export list", "192.0.2.1", "192.0.2.2", "!192.0.2.3")
 	g.says("junction list", "middle", "records", "!draft")
+}
+
+// TestRestoreTakesNoLaterBackup restores from backups whose inner volume has a later one, and then only that.
+func TestRestoreTakesNoLaterBackup(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	f, site, tree := startForest(t, dir, "a"), dir+"/site", dir+"/tree"
+	f.attach("/main/j", "inner", "a")
+	f.says("backup create / " + site)
+	f.says("backup create /main " + tree)
+	f.mkdir("/main/j/later")
+	for i, dest := range []string{site, tree} {
+		f.says("backup create /inner " + dest + "/volumes/inner-2")
+		f.says(fmt.Sprintf("backup restore %s /main/x%d --path /main/j/x --backup 1", dest, i), "from backup 1")
+		f.fails("backup restore "+dest+" /main/y --path /main/j/later --backup 1", "has no")
+	}
+	f.says("backup restore " + tree + " /old --backup 1")
+	f.lists("find /old --junctions --relative", ". j j/x")
+
+	for _, dest := range []string{site, tree} {
+		f.says("backup prune " + dest + "/volumes/inner-2 --keep 1 --yes")
+		f.fails("backup restore "+dest+" /main/y --path /main/j/x --backup 1", "has no intact backup from")
+	}
+	f.fails("backup restore "+tree+" /older --backup 1", "has no intact backup from")
+	g := startForest(t, dir, "a")
+	g.fails("backup restore "+site+" / --backup 1", "has no intact backup from", "nothing is exported yet")
+	g.fails("backup restore "+site+" / --backup 1 --partial", "volume inner is omitted")
 }

@@ -64,6 +64,7 @@ type ClusterRestore struct {
 	jobs     []api.BackupJob
 	restored []api.BackupJob // the jobs of all volumes, once they have their files
 	missing  []string
+	listed   map[string]backup.Junction // the volumes of a chosen backup, by location
 
 	hasJunctions bool // this run has added them
 }
@@ -186,6 +187,9 @@ func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
 	room := Room{Client: &r.Client.Endpoints}
 	for _, v := range wanted {
 		req, err := r.requestFor(ctx, v)
+		if err == nil {
+			req.Backup, err = r.backupOf(ctx, v)
+		}
 		notStarted(v.Name, err)
 		if err == nil {
 			requests = append(requests, req)
@@ -212,17 +216,36 @@ func (r *ClusterRestore) restoreVolumes(ctx context.Context) error {
 
 // checkBackup reports whether a volume has a finished backup. A partial restore omits one that has none.
 func (r *ClusterRestore) checkBackup(ctx context.Context, v backup.SavedVolume) (exists bool, _ error) {
-	_, err := junctionsOf(ctx, &r.Client.Endpoints, v.Location, 0)
+	number, err := r.backupOf(ctx, v)
+	if err == nil {
+		_, err = junctionsOf(ctx, &r.Client.Endpoints, v.Location, number)
+	}
 	if errors.Is(err, cluster.ENOENT) && r.Request.Partial {
 		r.Notice(fmt.Sprintf("volume %s is omitted: %v", v.Name, err))
 		r.saved.Progress.Omitted = append(r.saved.Progress.Omitted, v.Name)
 		r.settings.Omit(v.Name)
 		return false, nil
 	}
-	if r.saved.Progress.Pinned && err != nil && !errors.Is(err, cluster.ENOENT) { // only the newest backup may be damaged
-		return true, nil
-	}
 	return err == nil, err
+}
+
+// backupOf returns the number of the backup from which a volume gets its files, or 0 for the newest.
+func (r *ClusterRestore) backupOf(ctx context.Context, v backup.SavedVolume) (uint64, error) {
+	p := &r.saved.Progress
+	if !p.Pinned {
+		return 0, nil
+	}
+	if r.listed == nil {
+		found, err := junctionsOf(ctx, &r.Client.Endpoints, p.Location, p.Backup)
+		if err != nil {
+			return 0, err
+		}
+		r.listed = map[string]backup.Junction{}
+		for _, j := range found.Junctions {
+			r.listed[backup.InnerLocation(found.Location, j.Volume, j.ID)] = j
+		}
+	}
+	return innerBackup(ctx, &r.Client.Endpoints, v.Location, r.listed[v.Location])
 }
 
 // requestFor returns the request that starts or continues the restore of a volume.
@@ -233,12 +256,7 @@ func (r *ClusterRestore) requestFor(ctx context.Context, v backup.SavedVolume) (
 	early := r.saved.Progress.Stage == backup.RestoringVolumes && !r.hasJunctions
 	req.Settings = &backup.SettingsRequest{TakeOver: r.takesOver(), Remotes: r.saved.Remotes, BeforeJunctions: early}
 	if r.saved.Encrypted {
-		if req.Key, err = r.keyOf(ctx, v); err != nil {
-			return req, err
-		}
-	}
-	if r.saved.Progress.Pinned {
-		req.Backup, err = nearestBackup(ctx, &r.Client.Endpoints, v.Location, r.saved.Backup.Time)
+		req.Key, err = r.keyOf(ctx, v)
 	}
 	return req, err
 }

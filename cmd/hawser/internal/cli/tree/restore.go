@@ -1,7 +1,6 @@
 package tree
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -200,7 +199,7 @@ func (r *Restore) startInner(ctx context.Context, outer part, j backup.Junction)
 	p.location = backup.InnerLocation(outer.location, j.Volume, j.ID)
 	p.volume = r.nameFor(j.Volume, p.location)
 	if r.Request.Backup != 0 {
-		if p.number, err = nearestBackup(ctx, r.Client, p.location, r.top.Backup.Time); err != nil {
+		if p.number, err = innerBackup(ctx, r.Client, p.location, j); err != nil {
 			return p, err
 		}
 	}
@@ -256,7 +255,7 @@ func LocateSource(ctx context.Context, client *api.Endpoints, req *api.BackupReq
 			return cluster.ENOENT.Errorf("the backup left out volume %s: any earlier backups of it are at %s", j.Volume, req.Location)
 		}
 		if req.Backup != 0 {
-			if req.Backup, err = nearestBackup(ctx, client, req.Location, top.Backup.Time); err != nil {
+			if req.Backup, err = innerBackup(ctx, client, req.Location, *j); err != nil {
 				return err
 			}
 		}
@@ -303,17 +302,22 @@ func RefuseOmission(junction string) error {
 	return cluster.EINVAL.Errorf("the copy would lack the files in the junction %q: restore the rest with --junctions=false, and those files separately", junction)
 }
 
-// nearestBackup returns the backup at a location that is closest to a time.
-func nearestBackup(ctx context.Context, client *api.Endpoints, location string, at time.Time) (uint64, error) {
+// innerBackup returns the backup that an outer one has of the volume in a junction: the last intact one at
+// the volume's location that is not newer. It fails with ENOENT if there is none.
+func innerBackup(ctx context.Context, client *api.Endpoints, location string, j backup.Junction) (uint64, error) {
 	list, err := request(ctx, func(ctx context.Context, location string) (api.BackupList, error) {
 		return client.ListBackups(ctx, location, listedBackups)
 	}, location)
-	intact := slices.DeleteFunc(list.Backups, func(b backup.Backup) bool { return b.Error != "" })
-	if err != nil || len(intact) == 0 {
-		return 0, err // the restore explains what is missing
+	if err != nil {
+		return 0, err
 	}
-	distance := func(b backup.Backup) time.Duration { return b.Time.Sub(at).Abs() }
-	return slices.MinFunc(intact, func(a, b backup.Backup) int { return cmp.Compare(distance(a), distance(b)) }).Number, nil
+	for _, b := range slices.Backward(list.Backups) {
+		if b.Error == "" && !b.Time.After(j.Until) {
+			return b.Number, nil
+		}
+	}
+	return 0, cluster.ENOENT.Errorf("%q has no intact backup from %s or earlier: choose another backup, or restore from that destination itself",
+		location, j.Until.Format(time.RFC3339))
 }
 
 // start begins to restore a volume, or finds that an earlier run has.

@@ -122,6 +122,7 @@ type clusterAttempt struct {
 	stores Stores
 	job    ClusterJob // as it was at the start
 	repo   *Repository
+	times  *innerTimes // nil unless a backup is due
 }
 
 // update changes the job's record, unless the job has been cancelled.
@@ -159,8 +160,11 @@ func (a *clusterAttempt) run(ctx context.Context) (err error) {
 		return err
 	}
 	volumes, now := liveVolumes(v), timeOf(a.Cluster.Now())
-	list, unfit, missed := a.includeVolumes(ctx, volumes)
 	if a.job.needsBackup(v, now) {
+		a.times = newInnerTimes()
+	}
+	list, unfit, missed := a.includeVolumes(ctx, volumes, now)
+	if a.times != nil {
 		if unfit {
 			return missed
 		}
@@ -206,11 +210,12 @@ func (a *clusterAttempt) adoptKey(ctx context.Context) error {
 // the junctions of "/". unfit means that no backup must be published: a volume has not answered, so that the
 // list is incomplete, or its destination has backups that it does not know. A restore would combine those
 // with the newest configuration, so that must stay the one from before the loss.
-func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume) (list []Junction, unfit bool, _ error) {
+func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume, now time.Time) (list []Junction, unfit bool, _ error) {
 	spec := &a.job.Spec
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && a.job.Included < spec.Request,
 		Outer: outerRequest{Job: a.job.ID, Request: spec.Request}, Plain: spec.PlainOnRequest,
+		Due: a.job.isScheduled(now) && a.job.Failures == 0, // as in task.askInner
 	}
 	req.Options.Retention = spec.retentionAt(timeOf(a.Cluster.ConfirmedTime()))
 	list = make([]Junction, len(volumes))
@@ -228,7 +233,10 @@ func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Vol
 		req := req
 		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(spec.Location.Name, list[i].Volume, v.ID)
 		list[i].noteExclusion(jobs, req.Location)
-		return a.Include(ctx, req)
+		if err = a.Include(ctx, req); err == nil && a.times != nil {
+			a.times.await(ctx, a.InnerCalls, req)
+		}
+		return err
 	})
 	var failed inner.Failures
 	for i, err := range outcomes {
@@ -251,8 +259,8 @@ func (a *clusterAttempt) publish(ctx context.Context, list []Junction, newest ba
 	if err := a.checkNames(ctx, list); err != nil {
 		return err
 	}
-	m := manifest{Volume: WholeCluster, Time: now, Full: true, Every: spec.Every}
-	m.Chain = rand.Uint64()
+	m := manifest{Volume: WholeCluster, Time: timeOf(a.Cluster.Now()), Full: true, Every: spec.Every}
+	m.Chain, m.Until = rand.Uint64(), a.times.of(list, m.Time)
 	if err := a.update(ctx, func(j *ClusterJob) {
 		j.Reserved = max(j.Reserved, newest.Number) + 1
 		m.Number = j.Reserved

@@ -80,7 +80,7 @@ func (t *task) backUp(ctx context.Context) error {
 		return err
 	}
 	if t.spec.Every > 0 {
-		t.run.RepeatAt(c.Last.Time.Add(t.spec.Every))
+		t.run.RepeatAt(c.Last.Time.Add(t.spec.interval()))
 	}
 	if t.spec.Junctions && c.Missed == "" && c.Included != t.spec.Request {
 		c.Included = t.spec.Request
@@ -95,7 +95,15 @@ func (t *task) backUp(ctx context.Context) error {
 // It does if that is far in the future: a wrong clock must not stop the backups.
 func (t *task) scheduled(last time.Time) bool {
 	age := timeOf(t.Volume.Now()).Sub(last)
-	return age >= t.spec.Every || age < -max(t.spec.Every, time.Minute)
+	return age >= t.spec.interval() || age < -max(t.spec.Every, time.Minute)
+}
+
+// interval returns the time from a backup until the schedule begins the next one.
+func (s *Spec) interval() time.Duration {
+	if s.Outer.Job != 0 {
+		return s.Every + innerDelay
+	}
+	return s.Every
 }
 
 func (t *task) create(ctx context.Context) error {
@@ -113,7 +121,7 @@ func (t *task) create(ctx context.Context) error {
 	if err := t.repo.checkSame(ctx, s.witnesses()...); err != nil {
 		return err
 	}
-	if err := t.includeInner(ctx); err != nil { // right after the snapshot, so that theirs are close to it
+	if err := t.includeInner(ctx); err != nil {
 		return err
 	}
 	w := &layerWriter{uploader: &uploader{repo: t.repo, backup: s}, draft: &s.Draft, fanout: t.tuning.fanout}
@@ -192,6 +200,9 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if last := t.cursor.Last; last != nil { // a follower may have seen it
 		s.Number = max(s.Number, last.Number+1)
 	}
+	// The inner volumes go first, so that nothing in this backup is newer than its time.
+	times := newInnerTimes()
+	_ = t.askInner(ctx, times) // includeInner asks again, and reports the failures
 	before, err := t.currentSettings()
 	if err != nil {
 		return err
@@ -207,7 +218,7 @@ func (t *task) begin(ctx context.Context, newest backupID) error {
 	if t.cursor.Pending, t.progress = s, (volume.JobProgress{}); s.Full {
 		t.progress.TotalFiles, t.progress.TotalBytes = s.Files, s.Bytes
 	}
-	if err := t.storeSettings(ctx, s, before); err != nil {
+	if err := t.storeSettings(ctx, s, before, times); err != nil {
 		return errors.Join(err, t.Volume.Commit(ctx, volume.DeleteSnapshot{ID: id}))
 	}
 	return t.save(ctx)

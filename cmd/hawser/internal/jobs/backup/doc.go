@@ -33,8 +33,9 @@
 // holds the identity and a random data key, encrypted with that. Every other object is what it would
 // be in a plain repository, encrypted with the data key under its name (package objcrypt).
 //
-// A job that includes junctions gives each inner volume a job of its own, after each snapshot
+// A job that includes junctions gives each inner volume a job of its own, and lets it take its snapshot first
 // (junctions.go and package inner). The repositories share nothing, and number their backups separately.
+// Each backup records which snapshots of the inner volumes have preceded it (Junction.Until).
 // A volume can be kept out of that (exclusion.go). A repository can also be for one directory (archive.go).
 //
 // The repository of a whole cluster is that of a volume "/" without files, whose junctions are all

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -9,17 +10,23 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
 	"github.com/hawserfs/hawser/internal/objstore"
+	"github.com/hawserfs/hawser/internal/wait"
 )
 
 const (
 	junctionsPrefix = "junctions/"
 	innerPrefix     = "volumes/"
+	// innerDelay postpones the schedule of an inner volume, so that the outer job's request comes first.
+	// The two schedules would otherwise drift apart, and keep backups of different times.
+	innerDelay = MinEvery / 2
 )
 
 // A Junction is one that a volume had when a backup's snapshot was taken.
@@ -32,6 +39,9 @@ type Junction struct {
 	// Excluded means that the backup has left the volume out on request. Its location may have earlier backups.
 	Excluded bool `json:"excluded,omitempty"`
 	Root     Root `json:"root,omitzero"` // of an excluded volume
+	// Until is the time of the volume's last snapshot before this backup, by that volume's clock. No later
+	// backup of the volume belongs to this one. Repository.Junctions sets it, and the stored lists lack it.
+	Until time.Time `json:"until,omitzero"`
 }
 
 // IsBackedUp reports whether the backup that lists j is meant to have the files of its volume.
@@ -191,15 +201,18 @@ func (r *Repository) Junctions(ctx context.Context, number uint64) (Junctions, e
 	}
 	found := Junctions{Location: r.location.Name, Backup: Backup{Number: m.Number, Summary: m.Summary}, Included: m.Junctions != ""}
 	found.Directory = r.header.directory()
-	if found.Included {
-		found.Junctions, err = r.readJunctions(ctx, m.Junctions)
+	saved, err := r.readSettings(ctx, m)
+	if err != nil && !errors.Is(err, errDamaged) { // also if the backup has no settings; its files can be restored without them
 		return found, err
 	}
-	saved, err := r.readSettings(ctx, m)
-	if errors.Is(err, errDamaged) { // also if the backup has no settings; its files can be restored without them
+	if !found.Included {
+		found.Omitted = saved.Junctions
 		return found, nil
 	}
-	found.Omitted = saved.Junctions
+	found.Junctions, err = r.readJunctions(ctx, m.Junctions)
+	for i, j := range found.Junctions {
+		found.Junctions[i].Until = cmp.Or(m.Until[j.ID], saved.Until[j.ID], m.Time.Add(oldInnerLag))
+	}
 	return found, err
 }
 
@@ -236,6 +249,44 @@ type Inclusion struct {
 	Full bool `json:"full,omitempty"`
 	// Plain means that the backups of the whole cluster were requested with NoKey, so a new destination inherits no key.
 	Plain bool `json:"plain,omitempty"`
+	// Due means that the outer job is about to take a backup, so the volume takes one too, unless it has a recent one.
+	Due bool `json:"due,omitempty"`
+}
+
+// innerTimes collects Junction.Until for the inner volumes of one backup.
+type innerTimes struct {
+	mu    sync.Mutex
+	taken map[cluster.VolumeID]time.Time
+}
+
+// await records the time of an included volume's last snapshot. It first waits for a snapshot that is
+// requested, until ctx ends. A volume that is still sending an earlier backup is not asked for another.
+func (x *innerTimes) await(ctx context.Context, calls InnerCalls, req Inclusion) {
+	pause := wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}
+	for {
+		jobs, _ := calls.JobsOf(ctx, req.Volume) // without an answer, the outer backup's own time decides
+		i := slices.IndexFunc(jobs, func(j Status) bool { return j.Type == TypeBackup && j.Location == req.Location })
+		if i < 0 {
+			return
+		}
+		if !jobs[i].Starting || !pause.Sleep(ctx) {
+			x.mu.Lock()
+			defer x.mu.Unlock()
+			x.taken[req.VolumeID] = jobs[i].Taken
+			return
+		}
+	}
+}
+
+func newInnerTimes() *innerTimes { return &innerTimes{taken: map[cluster.VolumeID]time.Time{}} }
+
+// of returns Junction.Until for the volumes of a backup that is taken at a time.
+func (x *innerTimes) of(list []Junction, at time.Time) map[cluster.VolumeID]time.Time {
+	until := map[cluster.VolumeID]time.Time{}
+	for _, j := range list {
+		until[j.ID] = cmp.Or(x.taken[j.ID], at)
+	}
+	return until
 }
 
 // An outerRequest identifies the latest request to the outer job, so that it takes effect once.
@@ -249,7 +300,7 @@ type outerRequest struct {
 // have not received them, because the job's error lasts only until its next progress.
 func (t *task) includeInner(ctx context.Context) error {
 	missed := ""
-	if err := t.askInner(ctx); err != nil {
+	if err := t.askInner(ctx, nil); err != nil {
 		missed = fmt.Sprintf("the backup covers its other volumes, but misses %.2000v", err)
 	}
 	if missed == t.cursor.Missed {
@@ -260,7 +311,8 @@ func (t *task) includeInner(ctx context.Context) error {
 }
 
 // askInner sends an Inclusion to each inner volume. It has a retention only after its grace period.
-func (t *task) askInner(ctx context.Context) error {
+// Before a backup, times is not nil, and gets the times of their snapshots.
+func (t *task) askInner(ctx context.Context, times *innerTimes) error {
 	j := t.run.Job()
 	spec, _, err := decodeJob(&j) // t.spec has defaults in place of the options that are not set
 	if err != nil || !spec.Junctions {
@@ -269,12 +321,17 @@ func (t *task) askInner(ctx context.Context) error {
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && t.cursor.Included < spec.Request,
 		Outer: outerRequest{Job: j.ID, Request: spec.Request, Archive: spec.isArchive()},
+		Due:   times != nil && j.Failures == 0, // the retries of a failing job must not displace older backups
 	}
 	req.Options.Retention = spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
 	return t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {
 		req := req
 		req.Volume, req.VolumeID, req.Location = v.Name, v.ID, InnerLocation(spec.Location.Name, v.Name, v.ID)
-		return t.Include(ctx, req)
+		err := t.Include(ctx, req)
+		if err == nil && times != nil {
+			times.await(ctx, t.InnerCalls, req)
+		}
+		return err
 	})
 }
 
@@ -296,7 +353,7 @@ func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion
 		return nil
 	}
 	j, _ := v.View().Job(volume.JobKey{Type: TypeBackup, Name: l.Name})
-	old, _, _ := decodeJob(&j) // configure reports an error
+	old, c, _ := decodeJob(&j) // configure reports an error
 	want := req.Options
 	if want.Key == "" { // a volume whose other backups are encrypted has chosen a key itself
 		want.Key = old.Key
@@ -307,11 +364,13 @@ func (s Stores) Include(ctx context.Context, v Volume, l Location, req Inclusion
 			return err
 		}
 	}
+	idle := c.Pending == nil && c.Last != nil && c.Last.Request >= old.Request
+	aged := idle && want.Every > 0 && timeOf(v.Now()).Sub(c.Last.Time) >= want.Every/2
 	when := OnSchedule
 	switch {
 	case full:
 		when = NowFull
-	case req.Outer != old.Outer:
+	case req.Outer != old.Outer, req.Due && aged:
 		when = Now
 	case want == old.Options:
 		return nil

@@ -22,10 +22,11 @@ type nest struct {
 	*site
 	guest *site
 	down  error // of the guest's pool
+	busy  bool  // the guest's job runs only when the test says so
 }
 
 func newNest(t *testing.T) *nest {
-	n := &nest{site: newSource(t).withoutCheckpoints()}
+	n := &nest{site: newSource(t).withoutCheckpoints(), busy: true}
 	n.guest = n.second()
 	n.guest.location = Location{Name: "vault:main/volumes/guest-2", Remote: 1, Path: "main/volumes/guest-2/"}
 	n.guest.file("g", 10)
@@ -44,7 +45,17 @@ func newNest(t *testing.T) *nest {
 		}
 		return n.Stores.Include(ctx, n.guest, n.guest.location, req)
 	}
-	n.JobsOf = func(context.Context, string) ([]Status, error) { return Statuses(n.guest), n.down }
+	n.JobsOf = func(context.Context, string) ([]Status, error) {
+		jobs := Statuses(n.guest)
+		if len(jobs) > 0 && jobs[0].Starting {
+			if n.busy { // spare the test the outer job's wait
+				jobs[0].Starting = false
+			} else {
+				n.guest.finish(TypeBackup)
+			}
+		}
+		return jobs, n.down
+	}
 	return n
 }
 
@@ -98,6 +109,34 @@ func TestScheduleIncludesLaterJunction(t *testing.T) {
 	n.finish(TypeBackup)
 	must(0, n.store.Delete(t.Context(), "main/"+junctionsPrefix+must(n.repo().find(t.Context(), 0)).Junctions))
 	wantError(t, n.maintain(TypeVerify, Options{}), "is missing")
+}
+
+// TestInnerSnapshotComesFirst checks that each backup asks the inner volume for a snapshot, waits for
+// that, and records its time, also if the inner volume's clock is wrong.
+func TestInnerSnapshotComesFirst(t *testing.T) {
+	for _, skew := range []time.Duration{-3 * time.Hour, 3 * time.Hour} {
+		n := newNest(t)
+		n.addJunction()
+		n.busy, n.ahead, n.guest.ahead = false, 4*time.Hour, 4*time.Hour+skew
+		must(0, n.create(Now, 0))
+		n.ahead, n.guest.ahead = n.ahead+time.Hour, n.guest.ahead+40*time.Minute // before the guest's own schedule
+		n.finish(TypeBackup)
+		n.wantBackups(2, 2)
+		for number := uint64(1); number <= 2; number++ {
+			until, want := must(n.repo().Junctions(t.Context(), number)).Junctions[0].Until, must(n.guest.repo().find(t.Context(), number)).Time
+			if !until.Equal(want) {
+				t.Errorf("backup %d has the inner volume until %v, but its snapshot is of %v", number, until, want)
+			}
+		}
+
+		// The next snapshot of a volume that has missed its turn is not part of that backup.
+		n.busy, n.ahead, n.guest.ahead = true, n.ahead+time.Hour, n.guest.ahead+time.Hour
+		n.finish(TypeBackup)
+		n.wantBackups(3, 3)
+		if until := must(n.repo().Junctions(t.Context(), 3)).Junctions[0].Until; !until.Equal(must(n.guest.repo().find(t.Context(), 2)).Time) {
+			t.Errorf("the third backup has the inner volume until %v", until)
+		}
+	}
 }
 
 // TestInnerVolumeIsDown checks that the outer backup is made, that its job fails until the inner

@@ -7,6 +7,10 @@ import (
 	"time"
 )
 
+// oldInnerLag stands in for Junction.Until in the backups up to release 0.8. Those took the snapshots of the
+// inner volumes just after their own, and have no record of them.
+const oldInnerLag = 2 * time.Second
+
 // A backup of release 0.4 has no settings, so its restore takes them from the cluster's configuration.
 
 // dumpBefore returns the dump in the last backup of the cluster that is not after a time, or "".

@@ -95,6 +95,8 @@ type manifest struct {
 	Junctions string `json:"junctions,omitempty"`
 	// Settings is one layer whose values make up the settings in JSON, if there are Contents.
 	Settings []layer `json:"settings,omitempty"`
+	// Until has each Junction.Until of a cluster's backup. A volume has them in its settings, because its manifest must fit into a cursor.
+	Until map[cluster.VolumeID]time.Time `json:"until,omitempty"`
 }
 
 func (m *manifest) point() volume.MirrorPoint {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -28,6 +29,8 @@ type settings struct {
 	Exports   []Export   `json:"exports,omitempty"`
 	Junctions []Junction `json:"junctions,omitempty"`
 	Above     []OuterDir `json:"above,omitempty"`
+	// Until has each Junction.Until, if the backup includes the junctions.
+	Until map[cluster.VolumeID]time.Time `json:"until,omitempty"`
 }
 
 type savedQuota struct {
@@ -167,10 +170,13 @@ func (t *task) settingsSince(before settings) (settings, error) {
 
 // storeSettings adds the settings to the pending backup, whose snapshot was taken since before was read.
 // The backup cannot be resumed until the job's record has them, because they cannot be read again later.
-func (t *task) storeSettings(ctx context.Context, s *source, before settings) error {
+func (t *task) storeSettings(ctx context.Context, s *source, before settings, times *innerTimes) error {
 	now, err := t.settingsSince(before)
 	if err != nil {
 		return err
+	}
+	if s.Junctions != "" {
+		now.Until = times.of(now.Junctions, s.Time)
 	}
 	if s.Contents, err = t.describeContents(now.Lifecycle.Rules); err != nil {
 		return err

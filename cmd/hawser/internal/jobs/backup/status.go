@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -57,6 +58,10 @@ type Status struct {
 	Incomplete uint64 `json:"incomplete,omitempty"`
 
 	Last *Backup `json:"last,omitempty"` // created or restored
+	// Taken is the time of a backup job's last snapshot, whose backup may be unfinished.
+	Taken time.Time `json:"taken,omitzero"`
+	// Starting means that a backup job is about to take a snapshot for a request.
+	Starting bool `json:"starting,omitempty"`
 	// Lag is the age of Last's snapshot, for a backup job or a follower.
 	Lag    time.Duration `json:"lag_ns,omitempty"`
 	MaxLag time.Duration `json:"max_lag_ns,omitempty"`
@@ -134,6 +139,11 @@ func describe(v Volume, j *volume.Job) Status {
 	}
 	if j.Type == TypeBackup {
 		s.Directory = spec.Repository.directory()
+		begun := cmp.Or(c.Pending, c.Last)
+		if begun != nil {
+			s.Taken = begun.Time
+		}
+		s.Starting = j.State == volume.JobActive && j.Error == "" && (begun == nil || begun.Request < spec.Request)
 	}
 	s.PlainOnRequest = spec.PlainOnRequest && !spec.Repository.Encrypted
 	s.LacksSettings = c.Last != nil && c.Last.Contents == nil || c.Pending != nil && c.Pending.Contents == nil

@@ -135,7 +135,7 @@ func (x *copier) createDirs(ctx context.Context, dirs []*copied) error {
 }
 
 // createSmall creates small files under their first names, many in each command and blob.
-// It leaves out those that an earlier attempt has begun.
+// It leaves out those that an earlier attempt has begun, and those whose attributes need several commands.
 func (x *copier) createSmall(ctx context.Context, files []*copied) error {
 	var contents []*record
 	files = slices.DeleteFunc(files, func(n *copied) bool {
@@ -152,6 +152,9 @@ func (x *copier) createSmall(ctx context.Context, files []*copied) error {
 	for _, n := range files {
 		dir, _ := x.Volume.View().Inode(x.made[n.places[0].dir])
 		step := n.step()
+		if sharedblob.AttributeBytes(&step) > sharedblob.MaxAttributes {
+			continue
+		}
 		if len(commands) == 0 || !commands[len(commands)-1].add(&dir, &step) {
 			commands = append(commands, &fileBatch{class: dir.Class})
 			commands[len(commands)-1].add(&dir, &step)

@@ -35,6 +35,7 @@ func datasetPack() *cobra.Command {
 	format := f.String("format", "webdataset", "webdataset or erofs")
 	f.Var(newBytes(&o.ShardSize), "shard-size", "target size of a shard; for erofs, the default is 16GiB")
 	f.BoolVar(&o.Shuffle, "shuffle", true, "mix the samples of all directories; --shuffle=false sorts them by name")
+	f.BoolVar(&o.DottedFields, "dotted-fields", false, "accept a sample whose extensions have dots, such as 1.left.jpg and 1.right.jpg")
 	f.Uint64Var(&o.Seed, "seed", 1, "random seed for --shuffle")
 	f.IntVarP(&o.Jobs, "jobs", "j", 8, "number of shards to write concurrently")
 	f.Bool(allowIncompleteFlag, false, "succeed although the format cannot hold some files")
@@ -44,8 +45,8 @@ func datasetPack() *cobra.Command {
 		case "webdataset":
 			return packShards(cmd, o)
 		case "erofs":
-			if f.Changed("shuffle") || f.Changed("seed") {
-				return errors.New("--shuffle and --seed apply only to --format webdataset")
+			if f.Changed("shuffle") || f.Changed("seed") || o.DottedFields {
+				return errors.New("--shuffle, --seed and --dotted-fields apply only to --format webdataset")
 			}
 			if !f.Changed("shard-size") {
 				o.ShardSize = erofsimage.DefaultImageSize

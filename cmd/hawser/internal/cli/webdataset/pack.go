@@ -22,6 +22,8 @@ type Options struct {
 	Shuffle      bool  // order samples by a hash of Seed and key, instead of by key
 	Seed         uint64
 	Jobs         int // shards written at a time
+	// DottedFields lets a sample have fields such as left.jpg. Otherwise those are taken for samples that would be merged.
+	DottedFields bool
 
 	// Progress, if set, is called by one goroutine at a time. done is from 0 to 1.
 	Progress func(done float64, status string)
@@ -78,7 +80,7 @@ func Pack(ctx context.Context, o Options) (*Result, error) {
 		return nil, fmt.Errorf("%s has no files to pack; their names must have the form KEY.EXTENSION", bytename.Path(o.Source))
 	}
 	o.Progress(0, fmt.Sprintf("sorting %d files", scan.files))
-	plan, err := makePlan(ctx, scan.sorter, spool, scan.bytes, o.ShardSize)
+	plan, err := makePlan(ctx, scan.sorter, spool, scan.bytes, o)
 	if err != nil {
 		return nil, err
 	}

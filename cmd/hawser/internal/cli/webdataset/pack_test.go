@@ -84,6 +84,18 @@ func whenWriting(do func()) func(float64, string) {
 	}
 }
 
+func TestPackMergesNoSamples(t *testing.T) {
+	for _, other := range []string{"cat.8.jpg", "cat.8.png", "cat.jpg", "cat.0"} {
+		_, err := Pack(t.Context(), options(t, map[string]string{"cat.7.jpg": "", other: ""}))
+		if err == nil || !strings.Contains(err.Error(), "would be one sample") {
+			t.Errorf("beside %s: got %v", other, err)
+		}
+	}
+	if r, err := Pack(t.Context(), options(t, map[string]string{"cat.7.jpg": "", "dog.7.jpg": ""})); err != nil || r.Samples != 2 {
+		t.Errorf("got %+v, %v; want two samples", r, err)
+	}
+}
+
 func TestPack(t *testing.T) {
 	for _, shuffle := range []bool{false, true} {
 		want := samples()
@@ -94,7 +106,7 @@ func TestPack(t *testing.T) {
 			want[name] = name
 		}
 		o := options(t, want)
-		o.Shuffle, o.Jobs, o.Dest = shuffle, 3, o.Source+"/out"
+		o.Shuffle, o.Jobs, o.Dest, o.DottedFields = shuffle, 3, o.Source+"/out", true
 		writeFiles(t, o.Source, map[string]string{"README": "", ".git/a.b": "", "c0/._00.jpg": "", "__meta__/a.b": "", "a.__key__": ""})
 		must(t, syscall.Mkfifo(o.Source+"/pipe.jpg", 0o600))
 		must(t, os.Symlink(".", o.Source+"/loop"))

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"hash"
+	"strings"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/cli/shardset"
 )
@@ -28,6 +29,7 @@ type planner struct {
 	spool      *shardset.Spool[entry]
 	hash       hash.Hash
 	shardSize  int64
+	dotted     bool  // Options.DottedFields
 	bytesLeft  int64 // including the current shard
 	shardsLeft int64 // likewise
 	shard      Shard
@@ -35,8 +37,8 @@ type planner struct {
 }
 
 // makePlan divides the sorter's entries, whose tar sizes add up to total.
-func makePlan(ctx context.Context, s *shardset.Sorter[entry], spool *shardset.Spool[entry], total, shardSize int64) (*plan, error) {
-	p := planner{spool: spool, hash: sha256.New(), shardSize: shardSize, bytesLeft: total}
+func makePlan(ctx context.Context, s *shardset.Sorter[entry], spool *shardset.Spool[entry], total int64, o Options) (*plan, error) {
+	p := planner{spool: spool, hash: sha256.New(), shardSize: o.ShardSize, dotted: o.DottedFields, bytesLeft: total}
 	if p.shardsLeft = p.shardsNeeded(); p.shardsLeft > maxShards {
 		return nil, fmt.Errorf("%d shards exceed the limit of %d; increase --shard-size", p.shardsLeft, maxShards)
 	}
@@ -61,6 +63,9 @@ func (p *planner) add(e entry) error {
 			}
 		case last.field() == e.field():
 			return fmt.Errorf("%q and %q conflict because WebDataset ignores the case of extensions; rename one", last.path(), e.path())
+		case !p.dotted && strings.Contains(last.Ext+e.Ext, "."):
+			return fmt.Errorf("%q and %q would be one sample, because WebDataset splits a name at its first dot; "+
+				"rename them so that samples differ before that dot, or pass --dotted-fields if they belong together", last.path(), e.path())
 		case n == maxSampleFiles:
 			return fmt.Errorf("sample %q has over %d files, such as %q; rename them so that samples differ before the first dot", e.Key, n, e.path())
 		}

@@ -565,7 +565,7 @@ func drillServe(d *drill) {
 	r.stop(d.T)
 }
 
-// drillExport exports a volume with a junction, whose files must be reported as missing.
+// drillExport exports a volume with a junction, whose files must be included.
 func drillExport(d *drill) {
 	d.form(3)
 	d.exec(d.nodes[0], "volume", "create", "inner")
@@ -574,11 +574,12 @@ func drillExport(d *drill) {
 		d.must(err)
 	})
 	d.exec(d.nodes[0], "junction", "add", "/main/joined", "inner")
+	d.exec(d.nodes[0], "mkdir", "/main/joined/within")
 	to := filepath.Join(d.dir, "exported")
 	values := append(d.stopAll(), "/backup/main="+to)
 	out := d.do(d.nodes[0], "hawser data export --to /backup/main --volume main n1.yaml n2.yaml n3.yaml", values...)
-	if !strings.Contains(out, "joined is a junction: export its files with --volume 2") {
-		d.Errorf("the export does not name the junction:\n%s", out)
+	if _, err := os.Stat(filepath.Join(to, "joined/within")); err != nil {
+		d.Errorf("the export lacks the volume in the junction: %v\n%s", err, out)
 	}
 	if got, err := os.ReadFile(filepath.Join(to, "file")); err != nil || !bytes.Equal(got, drillData) {
 		d.Errorf("the exported file has %d bytes: %v", len(got), err)

@@ -56,37 +56,62 @@ func Export(ctx context.Context, req ExportRequest, report, progress func(string
 	if err != nil {
 		return sum, err
 	}
+	all := &export{ExportRequest: req, salvage: o, sum: &sum, report: report, progress: progress, begun: map[cluster.VolumeID]bool{}}
 	for _, info := range volumes {
-		m, err := o.salvaged(ctx, req.Data, info.ID, volume.New, report)
-		if err != nil && len(volumes) > 1 && ctx.Err() == nil { // the others may be in another pool
-			report(fmt.Sprintf("volume %s of pool %s is not exported: %v", info.Title(), registry.PoolTitle(info.Pool), err))
-			sum.Failed++
-			continue
-		}
-		if err != nil {
-			return sum, fmt.Errorf("volume %s: %w", info.Name, err)
-		}
-		view, usage, err := selectSnapshot(m, req.Snapshot, progress)
-		if err != nil {
-			return sum, fmt.Errorf("volume %s: %w", info.Name, err)
-		}
-		usage.Inodes, usage.Bytes = usage.Inodes+sum.Files+sum.Others, usage.Bytes+sum.Bytes // the progress includes the earlier volumes
 		to := req.To
 		if req.Volume == "" {
 			to = filepath.Join(to, info.Title())
 		}
-		x := &exporter{
-			ctx: ctx, blobReader: o.blobsOf(view, info.ID), usage: usage, to: to, scratch: o.scratch, sum: &sum,
-			report: report, progress: progress, links: map[cluster.Ino]string{},
+		x, err := all.open(ctx, info.ID, to)
+		switch {
+		case err == nil:
+			err = x.run(req.Path)
+		case len(volumes) > 1 && ctx.Err() == nil: // the others may be in another pool
+			report(fmt.Sprintf("volume %s of pool %s is not exported: %v", info.Title(), registry.PoolTitle(info.Pool), err))
+			sum.Failed++
+			continue
+		default:
+			err = fmt.Errorf("volume %s: %w", info.Name, err)
 		}
-		if req.Volume != "" {
-			x.omitted = junctionTargets(volume.View{Reader: m.Reader()})
-		}
-		if err := x.run(req.Path); err != nil {
+		if err != nil {
 			return sum, err
 		}
 	}
 	return sum, nil
+}
+
+// An export holds what the exporters of all volumes share.
+type export struct {
+	ExportRequest
+	*salvage
+	sum              *ExportSummary
+	report, progress func(string)
+	begun            map[cluster.VolumeID]bool // the replicas can be of different times, so their junctions can form a cycle
+}
+
+// open returns the exporter that writes a volume to a directory.
+func (e *export) open(ctx context.Context, id cluster.VolumeID, to string) (*exporter, error) {
+	if e.begun[id] {
+		return nil, errors.New("it is exported at another path")
+	}
+	e.begun[id] = true
+	m, err := e.salvaged(ctx, e.Data, id, volume.New, e.report)
+	if err != nil {
+		return nil, err
+	}
+	view, usage, err := selectSnapshot(m, e.Snapshot, e.progress)
+	if err != nil {
+		return nil, err
+	}
+	usage.Inodes, usage.Bytes = usage.Inodes+e.sum.Files+e.sum.Others, usage.Bytes+e.sum.Bytes // the progress includes the earlier volumes
+	x := &exporter{
+		ctx: ctx, blobReader: e.blobsOf(view, id), usage: usage, to: to, scratch: e.scratch, sum: e.sum,
+		report: e.report, progress: e.progress, links: map[cluster.Ino]string{}, open: e.open,
+	}
+	if e.Volume != "" {
+		x.junctions = junctionTargets(volume.View{Reader: m.Reader()})
+	}
+	return x, nil
 }
 
 // junctionTargets returns the volume that each junction's directory leads to.

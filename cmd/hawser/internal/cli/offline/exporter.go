@@ -53,19 +53,24 @@ type exporter struct {
 	report   func(string)
 	progress func(string)
 	ownerOff bool // owners cannot be set, which was reported
-	// omitted has the volumes of the junctions by directory, unless they are exported too.
-	omitted map[cluster.Ino]cluster.VolumeID
+	// junctions has the inner volumes by directory. It is empty if each volume gets a directory of its own.
+	junctions map[cluster.Ino]cluster.VolumeID
+	open      func(_ context.Context, _ cluster.VolumeID, to string) (*exporter, error)
 }
 
 // run exports the file or tree at a path in the volume.
 func (x *exporter) run(path string) error {
 	ino := cluster.RootIno
-	for _, part := range strings.FieldsFunc(path, func(r rune) bool { return r == '/' }) {
+	parts := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
+	for i, part := range parts {
 		e, ok := x.view.Lookup(ino, part)
 		if !ok {
 			return cluster.ENOENT.Errorf("there is no %q in %s", part, bytename.Path(path))
 		}
 		ino = e.Ino
+		if target, ok := x.junctions[ino]; ok {
+			return x.cross(target, x.to, strings.Join(parts[i+1:], "/"))
+		}
 	}
 	a, ok := x.view.Inode(ino)
 	if !ok {
@@ -79,6 +84,16 @@ func (x *exporter) run(path string) error {
 	}
 	to := filepath.Join(x.to, filepath.Base(path))
 	return x.tolerate(to, "it is not exported", x.entry(a, to))
+}
+
+// cross exports a path of the volume in a junction to a directory.
+func (x *exporter) cross(id cluster.VolumeID, to, path string) error {
+	inner, err := x.open(x.ctx, id, to)
+	if err != nil {
+		x.fail("%s: volume %d in this junction is not exported: %v", bytename.Path(to).Brief(), id, err)
+		return x.ctx.Err()
+	}
+	return inner.run(path)
 }
 
 // lack reports something that could not be read or written.
@@ -144,8 +159,8 @@ func (x *exporter) visit(n *treewalk.Node) error {
 	if n.Type = a.Type; !n.IsDir() { // the inode decides, even if a corrupt entry disagrees
 		return x.tolerate(path, "it is not exported", x.entry(a, path))
 	}
-	if target, ok := x.omitted[n.Ino]; ok {
-		x.lack("%s is a junction: export its files with --volume %d", path, target)
+	if target, ok := x.junctions[n.Ino]; ok {
+		return cmp.Or(x.cross(target, path, ""), treewalk.ErrSkip)
 	}
 	err := os.Mkdir(path, 0o700)
 	if errors.Is(err, fs.ErrExist) {

@@ -62,6 +62,9 @@ func (s *Store) load(mode loadMode) (err error) {
 	if err != nil {
 		return err
 	}
+	s.mu.Lock()
+	s.disk() // without a size, the store stays out of service
+	s.mu.Unlock()
 	s.indexing.inUse.Store(true) // first, so that no error falls between the two
 	return s.indexWriteError()
 }

@@ -441,3 +441,27 @@ func TestNoInodes(t *testing.T) {
 		mustPut(t, d.Store, ints(100, 130)...)
 	})
 }
+
+// TestUnknownSizeFailsDisk lets only statfs fail. The store must stay readable, and out of service until that ends.
+func TestUnknownSizeFailsDisk(t *testing.T) {
+	onErringDisk(t, func(t *testing.T, d *erringDisk) {
+		d.set(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpGetDiskUsage {
+				return syscall.ENOENT
+			}
+			return nil
+		})
+		if u := d.Usage(); u.Capacity != 0 || u.Free != 0 || !errors.Is(d.Failed(), cluster.EDISK) {
+			t.Errorf("got %+v and the failure %v", u, d.Failed())
+		}
+		time.Sleep(4 * returned)
+		if n := d.reopened.Load(); n != 0 || d.Failed() == nil || d.Usage().Blobs != 20 {
+			t.Errorf("the store has returned %d times, and has %+v", n, d.Usage())
+		}
+		d.repair()
+		time.Sleep(time.Hour)
+		if err := d.Failed(); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -1,12 +1,14 @@
 package segment
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -153,17 +155,21 @@ func outOfSpace(err error) bool {
 }
 
 // disk returns the store's capacity and the file system's available bytes, both without the
-// reserve. The caller holds mu.
+// reserve. A disk whose size is unknown has failed, and has neither. The caller holds mu.
 func (s *Store) disk() (capacity, avail uint64) {
-	const unknown = 1 << 60
-	capacity, avail = unknown, unknown
-	if u, err := s.fs.GetDiskUsage(s.dir); err == nil && u.TotalBytes > 0 {
-		reserve := s.opts.Reserve
-		if reserve == 0 {
-			reserve = min(max(u.TotalBytes/100, 64<<20), 4<<30)
-		}
+	const unlimited = 1 << 60
+	u, err := s.fs.GetDiskUsage(s.dir)
+	switch {
+	case errors.Is(err, vfs.ErrUnsupported): // a file system in memory
+		capacity, avail = unlimited, unlimited
+	case err == nil && u.TotalBytes > 0:
+		reserve := cmp.Or(s.opts.Reserve, min(max(u.TotalBytes/100, 64<<20), 4<<30))
 		capacity = u.TotalBytes - min(u.TotalBytes, reserve)
 		avail = u.AvailBytes - min(u.AvailBytes, reserve)
+	case err == nil && s.opts.Capacity != 0:
+		capacity, avail = s.opts.Capacity, s.opts.Capacity
+	default:
+		_ = s.ioError("measuring the disk", cmp.Or(err, errors.New("its file system reports no size"))) // Failed has the error
 	}
 	if c := s.opts.Capacity; c != 0 && c < capacity {
 		capacity = c

@@ -25,8 +25,9 @@ type QuotaFS interface {
 	// if there is none. It checks no permissions.
 	OwnerQuota(r *Request, f File, id uint32, group bool) (Quota, error)
 	// HomeQuota returns the quota of a tree that a user other than root owns, and whose parent has an each-child
-	// quota. It prefers a tree at or below dir, a path in root's volume. Set is false if there is none, and can be
-	// for a tree that the user has only just received. It checks no permissions.
+	// quota. It prefers a tree at or below dir, a path in root's volume, and then dir's own quota if the user may
+	// write in dir, with the groups of r. Set is false if there is none, and can be for a tree that the user has
+	// only just received.
 	HomeQuota(r *Request, root File, dir string, uid uint32) (Quota, error)
 }
 

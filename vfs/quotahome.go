@@ -37,8 +37,15 @@ func (s *System) HomeQuota(r *Request, root File, dir string, uid uint32) (Quota
 	if err != nil || uid == 0 {
 		return Quota{}, err
 	}
-	now := s.cfg.Now()
-	return m.homeDirs.find(m.View, uid, m.View.DirAt(path.Clean("/"+dir)), now).At(now), nil
+	now, mounted := s.cfg.Now(), m.View.DirAt(path.Clean("/"+dir))
+	a, exists := m.View.Inode(mounted)
+	home := m.homeDirs.find(m.View, uid, mounted, now)
+	own := m.View.Quota(volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(mounted)})
+	limitsUser := exists && own.Set && volume.Allowed(&a, &Cred{UID: uid, GID: r.cred.GID, GIDs: r.cred.GIDs}, volume.MayWrite)
+	if limitsUser && !(home.Set && liesIn(m.View, home.Dir, mounted)) {
+		return own.At(now), nil
+	}
+	return home.At(now), nil
 }
 
 func (x *homeDirIndex) find(v volume.View, uid uint32, mounted Ino, now cluster.Time) Quota {

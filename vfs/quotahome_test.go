@@ -29,17 +29,17 @@ func TestHomeQuota(t *testing.T) {
 	}
 	shows := func(mounted string, uid uint32, files uint64) {
 		t.Helper()
-		if q, err := e.HomeQuota(req(), e.root(), mounted, uid); err != nil || q.Hard.Inodes != files || q.Set != (files != 0) {
+		if q, err := e.HomeQuota(vfs.NewRequest(t.Context(), vfs.Cred{UID: uid, GID: uid}), e.root(), mounted, uid); err != nil || q.Hard.Inodes != files || q.Set != (files != 0) {
 			t.Errorf("user %d in %q: got %+v, %v; want a limit of %d files", uid, mounted, q, err, files)
 		}
 	}
-	mkdir(e.root(), "shared", 7, volume.QuotaTree, 10)
+	shared := mkdir(e.root(), "shared", 7, volume.QuotaTree, 10)
 	homes, projects := mkdir(e.root(), "home", 0, volume.QuotaEachChild, 1), mkdir(e.root(), "projects", 0, volume.QuotaEachChild, 1)
 	ana := mkdir(homes, "ana", 7, volume.QuotaTree, 20)
 	mkdir(homes, "ben", 8, volume.QuotaTree, 30)
 	mkdir(homes, "admin", 0, volume.QuotaTree, 40)
 	mkdir(projects, "climate", 7, volume.QuotaTree, 50)
-	for _, mounted := range []string{"", "/home", "/home/ana/", "/home/ben", "/shared", "/missing"} {
+	for _, mounted := range []string{"", "/home", "/home/ana/", "/home/ben", "/missing"} {
 		shows(mounted, 7, 20)
 	}
 	shows("/projects", 7, 50)
@@ -48,9 +48,15 @@ func TestHomeQuota(t *testing.T) {
 	shows("/home/ana", 9, 0)
 	shows("/home/admin", 0, 0)
 
+	// A mounted directory's own quota concerns those who may write there.
+	e.group.do(e, volume.SetAttr{Ino: shared.Ino, Attr: cluster.SetAttr{Mask: cluster.SetMode | cluster.SetGID, Mode: 0o775, GID: 9}})
+	shows("/shared", 7, 10)
+	shows("/shared", 9, 10)
+	shows("/shared", 8, 30)
+
 	chown(ana, 9)
 	shows("/home/ana", 7, 50)
-	shows("/home/ana", 9, 0) // a query without an answer must not scan each time
+	shows("/home", 9, 0) // a query without an answer must not scan each time
 	ahead.Store(int64(time.Second))
-	shows("/home/ana", 9, 20)
+	shows("/home", 9, 20)
 }

@@ -80,8 +80,8 @@ func (s server) ServeRPC(call *oncrpc.Call, reply *xdr.Encoder) oncrpc.AcceptSta
 	})
 }
 
-// lookup uses the path only to find the volume and to choose among the user's own homes, so it reveals
-// no other names. A volume that is not exported to the caller looks like one that does not exist.
+// lookup uses the path only to find the volume and to choose among the trees that the user owns or may
+// write in. A volume that is not exported to the caller looks like one that does not exist.
 func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	user, err := s.User(call)
 	if err != nil || q.kind > typeGroup {
@@ -107,7 +107,8 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 	if len(creds) == 0 {
 		return none, err
 	}
-	if !slices.ContainsFunc(creds, q.allows) {
+	caller := slices.IndexFunc(creds, q.allows)
+	if caller < 0 {
 		return none, cluster.EPERM
 	}
 	quota, err := s.FS.OwnerQuota(r, root, q.id, q.kind == typeGroup)
@@ -116,6 +117,7 @@ func (s server) lookup(call *oncrpc.Call, q query) (none vfs.Quota, _ error) {
 		return quota, err
 	}
 	// quota(1) asks about only one of a volume's mounts, which need not be the user's home.
+	*r.Cred() = creds[caller]
 	home, err := s.FS.HomeQuota(r, root, dir, q.id)
 	if err == nil && !home.Set {
 		return quota, nil

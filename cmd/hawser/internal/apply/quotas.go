@@ -32,6 +32,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 	}
 	keys := []string{"path", "each_child", "each_user", "each_group", "user", "group", "size", "soft_size", "files", "soft_files", "grace"}
 	all := slices.Clone(current.all) // as the plan leaves them
+	templates := map[string]Change{} // of the each_child quotas, by path
 	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		q := readQuota(e)
 		name := quotaName(q)
@@ -49,6 +50,9 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		c.run = send(p.client.SetQuota, req)
 		if old, ok := current.byName[name]; ok {
 			c.Action, c.From = Update, limitText(old)
+			if template := templates[path.Dir(q.Path)]; q.Kind == api.QuotaTree && c.From == template.From {
+				c.From = template.To // the directory follows its parent's each_child first
+			}
 			if q.Kind.HasUsage() && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
 				p.notice("quota %s is below its usage: the files stay, but nothing can be added", name)
 			}
@@ -59,6 +63,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 			p.add(c)
 		}
 		if q.Kind == api.QuotaEachChild {
+			templates[q.Path] = c
 			p.EachChild = append(p.EachChild, EachChild{q.Path, c.From != c.To})
 		}
 		return nil

@@ -67,3 +67,22 @@ func TestApplyCountsLeftOutChildren(t *testing.T) {
 	f.says("quota get /main/home/a", "1.0 MiB")
 	f.says(apply, "No changes", "!without a quota")
 }
+
+// TestChildrenFollowEachChild changes the limits of all homes. Exceptions, deeper trees and what a cluster file lists must stay.
+func TestChildrenFollowEachChild(t *testing.T) {
+	t.Parallel()
+	f := startForest(t, t.TempDir(), "a")
+	f.mkdir("/main/home")
+	f.says("quota set /main/home --each-child --size 5GiB")
+	for _, dir := range []string{"ana", "ana/work", "ben", "eve"} {
+		f.mkdir("/main/home/" + dir)
+	}
+	f.says("quota set /main/home/ana/work --size 5GiB")
+	f.says("quota set /main/home/ben --size 9GiB")
+	f.says("quota set /main/home --each-child --size 6GiB")
+	f.says("quota get /main/home/eve", "6.0 GiB")
+	f.applies("quotas: [{path: /main/home/eve, size: 6GiB}, {path: /main/home, each_child: true, size: 7GiB}]")
+	for dir, want := range map[string]string{"ana": "7.0 GiB", "ana/work": "5.0 GiB", "ben": "9.0 GiB", "eve": "6.0 GiB"} {
+		f.says("quota get /main/home/"+dir, want)
+	}
+}

@@ -12,7 +12,7 @@ import (
 	"github.com/hawserfs/hawser/internal/bytename"
 )
 
-// The server applies an each-child quota only when a subdirectory is created. The command lists
+// The server gives a subdirectory a quota only when that is created. The command lists
 // the existing subdirectories after it has set that quota, so that each one is either new or listed.
 
 // children describes the subdirectories of a directory.
@@ -112,7 +112,7 @@ func leftOutNotice(c *call, quota apply.EachChild) string {
 
 func (found children) noteUnchanged(c *call) {
 	if found.with > 0 {
-		fmt.Fprintf(c.errOut, "subdirectories that keep their own quota: %d\n", found.with)
+		fmt.Fprintf(c.errOut, "subdirectories that have their own quota: %d\n", found.with)
 	}
 	if found.junctions > 0 {
 		fmt.Fprintf(c.errOut, "notice: junctions that are left out: %d; set quotas on their volumes\n", found.junctions)

@@ -25,7 +25,7 @@ func quotaSelector(cmd *cobra.Command) *quotaFlags {
 	f := &quotaFlags{Kind: api.QuotaTree}
 	cmd.Flags().Var(ownerFlag{f, api.QuotaUser}, "user", "the quota of a user (name or id) in the volume PATH; can be repeated")
 	cmd.Flags().Var(ownerFlag{f, api.QuotaGroup}, "group", "the quota of a group (name or id) in the volume PATH; can be repeated")
-	cmd.Flags().BoolVar(&f.eachChild, "each-child", false, "the quota that each new subdirectory of PATH gets")
+	cmd.Flags().BoolVar(&f.eachChild, "each-child", false, "the quota that each new subdirectory of PATH gets; those that have its old limits get the new ones")
 	cmd.Flags().BoolVar(&f.eachUser, "each-user", false, "the default quota of the users in the volume PATH")
 	cmd.Flags().BoolVar(&f.eachGroup, "each-group", false, "the default quota of the groups in the volume PATH")
 	allowRepeats(cmd, "user", "group")

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
@@ -158,12 +160,48 @@ func (svc *quotaService) trySetQuota(ctx context.Context, req api.QuotaRequest) 
 	case req.Kind.IsDefault():
 		err = ref.volume.Commit(ctx, volume.SwapDefaultQuota{Owners: ref.target.Kind, Old: old, New: volume.DefaultQuota{Limits: limits, Grace: grace}})
 	default:
-		err = commitAt(ctx, ref.volume, ref.path, ref.dir, volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits})
+		// The children go first, so that a repetition finds those that are left. Others can be created meanwhile.
+		swap := volume.SwapQuota{Target: ref.target, Old: old.Limits, New: limits}
+		if err = swapChildren(ctx, ref.volume, swap); err == nil {
+			err = commitAt(ctx, ref.volume, ref.path, ref.dir, swap)
+		}
+		if err == nil {
+			err = swapChildren(ctx, ref.volume, swap)
+		}
 	}
 	if err != nil {
 		return api.Quota{}, err
 	}
 	return ref.get()
+}
+
+// swapChildren applies the change of an each-child quota to the subdirectories that have its old limits.
+func swapChildren(ctx context.Context, v *member.Volume, c volume.SwapQuota) error {
+	const parallel = 64 // so that the commands share their commits
+	if c.Target.Kind != volume.QuotaEachChild || c.Old == (volume.Limits{}) || c.Old == c.New {
+		return nil
+	}
+	var dirs []cluster.Ino
+	v.View().Quotas(func(q *volume.Quota) {
+		if q.Kind == volume.QuotaTree && q.Limits == c.Old && uint64(q.Dir) != c.Target.ID {
+			dirs = append(dirs, q.Dir)
+		}
+	})
+	var g errgroup.Group
+	g.SetLimit(parallel)
+	for _, dir := range dirs {
+		if a, _ := v.View().Inode(dir); uint64(a.Parent) != c.Target.ID {
+			continue
+		}
+		g.Go(func() error {
+			err := v.Commit(ctx, volume.SwapQuota{Target: volume.QuotaTarget{Kind: volume.QuotaTree, ID: uint64(dir)}, Old: c.Old, New: c.New})
+			if err == nil || errors.Is(err, cluster.ECONFLICT) || errors.Is(err, cluster.ESTALE) { // it was changed or removed meanwhile
+				return nil
+			}
+			return fmt.Errorf("some subdirectories still have the old limits, so repeat the command: %w", err)
+		})
+	}
+	return g.Wait()
 }
 
 // RemoveQuota removes a quota. It returns ENOENT if there is none.

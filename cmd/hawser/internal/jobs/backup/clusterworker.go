@@ -163,7 +163,8 @@ func (a *clusterAttempt) run(ctx context.Context) (err error) {
 	if a.job.needsBackup(v, now) {
 		a.times = newInnerTimes()
 	}
-	list, unfit, missed := a.includeVolumes(ctx, volumes, now)
+	due := a.job.isScheduled(now) && mayAskForBackups(v.Level(), a.job.Failures)
+	list, unfit, missed := a.includeVolumes(ctx, volumes, due)
 	if a.times != nil {
 		if unfit {
 			return missed
@@ -210,12 +211,12 @@ func (a *clusterAttempt) adoptKey(ctx context.Context) error {
 // the junctions of "/". unfit means that no backup must be published: a volume has not answered, so that the
 // list is incomplete, or its destination has backups that it does not know. A restore would combine those
 // with the newest configuration, so that must stay the one from before the loss.
-func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume, now time.Time) (list []Junction, unfit bool, _ error) {
+func (a *clusterAttempt) includeVolumes(ctx context.Context, volumes []inner.Volume, due bool) (list []Junction, unfit bool, _ error) {
 	spec := &a.job.Spec
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && a.job.Included < spec.Request,
 		Outer: outerRequest{Job: a.job.ID, Request: spec.Request}, Plain: spec.PlainOnRequest,
-		Due: a.job.isScheduled(now) && a.job.Failures == 0, // as in task.askInner
+		Due: due,
 	}
 	req.Options.Retention = spec.retentionAt(timeOf(a.Cluster.ConfirmedTime()))
 	list = make([]Junction, len(volumes))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/inner"
@@ -253,6 +254,14 @@ type Inclusion struct {
 	Due bool `json:"due,omitempty"`
 }
 
+// featureDue is the feature of Inclusion.Due.
+var featureDue = fsm.Feature{Name: "inner volumes that follow the outer schedule", Level: cluster.Level12}
+
+// mayAskForBackups reports whether a job may set Inclusion.Due. The retries of a failing job must not displace older backups.
+func mayAskForBackups(level cluster.Level, failures uint32) bool {
+	return level >= featureDue.Level && failures == 0
+}
+
 // innerTimes collects Junction.Until for the inner volumes of one backup.
 type innerTimes struct {
 	mu    sync.Mutex
@@ -321,7 +330,7 @@ func (t *task) askInner(ctx context.Context, times *innerTimes) error {
 	req := Inclusion{
 		Options: spec.Options, Full: spec.FullRequest == spec.Request && t.cursor.Included < spec.Request,
 		Outer: outerRequest{Job: j.ID, Request: spec.Request, Archive: spec.isArchive()},
-		Due:   times != nil && j.Failures == 0, // the retries of a failing job must not displace older backups
+		Due:   times != nil && mayAskForBackups(t.Host.Level(), j.Failures),
 	}
 	req.Options.Retention = spec.retentionAt(timeOf(t.Volume.ConfirmedTime()))
 	return t.Inner.Each(ctx, func(ctx context.Context, v inner.Volume) error {

@@ -166,8 +166,6 @@ func (s *Store) disk() (capacity, avail uint64) {
 		reserve := cmp.Or(s.opts.Reserve, min(max(u.TotalBytes/100, 64<<20), 4<<30))
 		capacity = u.TotalBytes - min(u.TotalBytes, reserve)
 		avail = u.AvailBytes - min(u.AvailBytes, reserve)
-	case err == nil && s.opts.Capacity != 0:
-		capacity, avail = s.opts.Capacity, s.opts.Capacity
 	default:
 		_ = s.ioError("measuring the disk", cmp.Or(err, errors.New("its file system reports no size"))) // Failed has the error
 	}

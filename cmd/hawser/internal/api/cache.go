@@ -16,23 +16,12 @@ type NodeCache struct {
 
 // A WarmRequest preloads or unpins the files at or below Path.
 type WarmRequest struct {
-	Path  string        `json:"path"`            // empty with Unpin: everything
-	Nodes []string      `json:"nodes,omitempty"` // empty: all of the volume's pool with the nfs role
-	Pin   bool          `json:"pin,omitempty"`
-	TTL   time.Duration `json:"ttl_ns,omitempty"` // pins for this long
-	Unpin bool          `json:"unpin,omitempty"`
+	FilePath               // empty with Unpin: everything
+	Nodes    []string      `json:"nodes,omitempty"` // empty: all of the volume's pool with the nfs role
+	Pin      bool          `json:"pin,omitempty"`
+	TTL      time.Duration `json:"ttl_ns,omitempty"` // pins for this long
+	Unpin    bool          `json:"unpin,omitempty"`
 }
-
-func (r *WarmRequest) extend() (extended, *string) {
-	type fields WarmRequest
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(r)}, &r.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (r WarmRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
 
 // A WarmResult is what one node has completed of a WarmRequest.
 type WarmResult struct {

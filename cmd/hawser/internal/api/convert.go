@@ -11,7 +11,7 @@ import (
 type Conversion struct {
 	ID        uint64     `json:"id"` // unique in the volume
 	Volume    string     `json:"volume"`
-	Path      string     `json:"path"` // at the time it started
+	FilePath             // at the time it started
 	Copies    uint8      `json:"copies"`
 	MinCopies uint8      `json:"min_copies,omitempty"` // 0 for the default
 	Code      string     `json:"ec"`

@@ -250,7 +250,7 @@ func TestClaimScope(t *testing.T) {
 		}}, nil
 	}})
 	c := f.client(RoleCSI)
-	disguised := FilePath{Path: claim, exactPath: exactPath{[]byte("/main/home")}}
+	disguised := FilePath{Path: claim, PathBytes: "/main/home"}
 	for _, x := range []struct {
 		call    string
 		request any

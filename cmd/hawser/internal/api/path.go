@@ -1,7 +1,7 @@
 package api
 
 import (
-	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"unicode/utf8"
 
@@ -12,13 +12,28 @@ import (
 // is not UTF-8, "path_base64" holds its bytes and "path" is only for display.
 // In a request, "path_base64" overrides "path".
 type exactPath struct {
-	PathBytes []byte `json:"path_base64,omitempty"`
+	PathBytes base64Text `json:"path_base64,omitempty"`
+}
+
+// A base64Text has the JSON form of a []byte, but keeps its message comparable.
+type base64Text string
+
+// MarshalText implements encoding.TextMarshaler.
+func (t base64Text) MarshalText() ([]byte, error) {
+	return base64.StdEncoding.AppendEncode(nil, []byte(t)), nil
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (t *base64Text) UnmarshalText(text []byte) error {
+	raw, err := base64.StdEncoding.AppendDecode(nil, text)
+	*t = base64Text(raw)
+	return err
 }
 
 // save moves a path that is not UTF-8 into p and leaves its escaped form.
 func (p *exactPath) save(path *string) {
 	if !utf8.ValidString(*path) {
-		p.PathBytes, *path = []byte(*path), bytename.Escape(*path)
+		p.PathBytes, *path = base64Text(*path), bytename.Escape(*path)
 	}
 }
 
@@ -71,22 +86,6 @@ func (c *Class) extend() (extended, *string) {
 // MarshalJSON adds "path_base64" if the path is not UTF-8.
 func (c Class) MarshalJSON() ([]byte, error) { return marshalPath(&c) }
 
-func (c *Conversion) extend() (extended, *string) {
-	type fields Conversion
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(c)}, &c.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (c Conversion) MarshalJSON() ([]byte, error) { return marshalPath(&c) }
-
-// UnmarshalJSON restores the path of a conversion in a list.
-func (c *Conversion) UnmarshalJSON(b []byte) error {
-	return decode(json.NewDecoder(bytes.NewReader(b)), c)
-}
-
 func (r *ConversionRequest) extend() (extended, *string) {
 	type fields ConversionRequest
 	return &struct {
@@ -97,28 +96,6 @@ func (r *ConversionRequest) extend() (extended, *string) {
 
 // MarshalJSON adds "path_base64" if the path is not UTF-8.
 func (r ConversionRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
-
-func (f *File) extend() (extended, *string) {
-	type fields File
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(f)}, &f.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (f File) MarshalJSON() ([]byte, error) { return marshalPath(&f) }
-
-func (r *ScrubRequest) extend() (extended, *string) {
-	type fields ScrubRequest
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(r)}, &r.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (r ScrubRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
 
 func (r *SnapshotRequest) extend() (extended, *string) {
 	type fields SnapshotRequest

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"bytes"
-	"encoding/json"
 	"time"
 )
 
@@ -51,7 +49,7 @@ type QuotaRequest struct {
 // A Quota describes limits, of which 0 means none, and their usage. Files include
 // directories. For QuotaEachChild and for defaults, the usage is that of the whole tree.
 type Quota struct {
-	Path      string     `json:"path"`
+	FilePath
 	Kind      QuotaKind  `json:"kind"`
 	ID        uint32     `json:"id"`
 	Size      uint64     `json:"size"`
@@ -74,7 +72,7 @@ type Quota struct {
 
 // DiskUsage is the usage of a tree that has counters.
 type DiskUsage struct {
-	Path     string `json:"path"`
+	FilePath
 	Bytes    uint64 `json:"bytes"`
 	Files    uint64 `json:"files"`
 	Counting bool   `json:"counting"` // the usage is incomplete
@@ -92,31 +90,6 @@ func (r *QuotaRequest) extend() (extended, *string) {
 
 // MarshalJSON adds "path_base64" if the path is not UTF-8.
 func (r QuotaRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
-
-func (q *Quota) extend() (extended, *string) {
-	type fields Quota
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(q)}, &q.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (q Quota) MarshalJSON() ([]byte, error) { return marshalPath(&q) }
-
-func (u *DiskUsage) extend() (extended, *string) {
-	type fields DiskUsage
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(u)}, &u.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (u DiskUsage) MarshalJSON() ([]byte, error) { return marshalPath(&u) }
-
-// UnmarshalJSON restores the path of a quota in a list.
-func (q *Quota) UnmarshalJSON(b []byte) error { return decode(json.NewDecoder(bytes.NewReader(b)), q) }
 
 // MaxQuotaNesting bounds the quota trees around a file, because each write updates them all.
 const MaxQuotaNesting = 32

@@ -35,6 +35,11 @@ type place struct {
 
 var filePathType = reflect.TypeFor[FilePath]()
 
+// holdsPath reports whether pathIn and setPath accept a value of type t.
+func holdsPath(t reflect.Type) bool {
+	return t.Kind() == reflect.String || t == filePathType || t == reflect.PointerTo(filePathType)
+}
+
 // parseRule parses the "on" tag of r, whose other fields are set.
 func (r *Route) parseRule(tag string) (x rule, _ error) {
 	if r.local != (tag == "") {
@@ -96,10 +101,16 @@ func (r *Route) parsePlace(word string) (p place, _ error) {
 		p.field, t = append(p.field, f.Index...), f.Type
 	}
 	// The field Path of a FilePath does not have the bytes of a path that is not UTF-8.
-	if n := len(p.field) - 1; n >= 0 && r.params[p.arg] == filePathType || n > 0 && r.params[p.arg].FieldByIndex(p.field[:n]).Type == filePathType {
-		p.field, t = p.field[:n], filePathType
+	if n := len(p.field) - 1; n >= 0 {
+		owner := r.params[p.arg]
+		if n > 0 {
+			owner = owner.FieldByIndex(p.field[:n]).Type
+		}
+		if holdsPath(owner) {
+			p.field, t = p.field[:n], owner
+		}
 	}
-	if t.Kind() != reflect.String && t != filePathType && t != reflect.PointerTo(filePathType) {
+	if !holdsPath(t) {
 		return p, fmt.Errorf("%s: %s is a %v, not a string or a FilePath", r.Name, word, t)
 	}
 	return p, nil

@@ -8,7 +8,7 @@ import (
 // A ScrubRequest selects what to scrub: the files at and below a path, the stores of a node, or
 // one store. An empty request selects all stores.
 type ScrubRequest struct {
-	Path  string          `json:"path,omitempty"`
+	*FilePath
 	Node  cluster.NodeID  `json:"node,omitempty"`
 	Store cluster.StoreID `json:"store,omitempty"`
 }
@@ -38,7 +38,7 @@ type NodeScrubs struct {
 
 // A File describes a file and the location of its data.
 type File struct {
-	Path    string         `json:"path"`
+	FilePath
 	Volume  string         `json:"volume"`
 	Ino     uint64         `json:"ino"`
 	Type    string         `json:"type"`

@@ -28,7 +28,7 @@ func TestScrubCalls(t *testing.T) {
 	c, _ := serve(t, f)
 	var lines []string
 	sum, err := c.Scrub(t.Context(), ScrubRequest{Node: "n2"}, func(e ScrubEvent) { lines = append(lines, e.Problem+e.Progress) })
-	if err != nil || sum.Copies != 7 || sum.Repaired != 2 || strings.Join(lines, ",") != "a copy is gone,half" || f.asked != "scrub {Path: Node:n2 Store:0}" {
+	if err != nil || sum.Copies != 7 || sum.Repaired != 2 || strings.Join(lines, ",") != "a copy is gone,half" || f.asked != "scrub {FilePath:<nil> Node:n2 Store:0}" {
 		t.Errorf("%+v %v %q %q", sum, err, lines, f.asked)
 	}
 	list, err := c.ScrubStatus(t.Context())

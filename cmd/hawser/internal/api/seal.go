@@ -1,8 +1,6 @@
 package api
 
 import (
-	"bytes"
-	"encoding/json"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -24,7 +22,7 @@ const (
 
 // A Dataset describes the seal that covers a path.
 type Dataset struct {
-	Path        string       `json:"path"`
+	FilePath
 	State       DatasetState `json:"state"`
 	ID          uint64       `json:"id,omitempty"`   // of the seal, unique in the volume
 	Root        string       `json:"root,omitempty"` // the path that was sealed, for display
@@ -57,20 +55,4 @@ type Exposure struct {
 	Deleted     []string      `json:"deleted"`
 	Unprotected []string      `json:"unprotected"`
 	Error       string        `json:"error,omitempty"` // why the entries are unknown
-}
-
-func (d *Dataset) extend() (extended, *string) {
-	type fields Dataset
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(d)}, &d.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (d Dataset) MarshalJSON() ([]byte, error) { return marshalPath(&d) }
-
-// UnmarshalJSON restores the path of a dataset in a list.
-func (d *Dataset) UnmarshalJSON(b []byte) error {
-	return decode(json.NewDecoder(bytes.NewReader(b)), d)
 }

@@ -62,7 +62,8 @@ func (r *ScheduleRequest) SkipsGrace() bool {
 	return r.Confirmed && r.Change != (period.Change{})
 }
 
-// A FilePath carries a path in any encoding through JSON.
+// A FilePath carries a path in any encoding through JSON. Make it with NewFilePath and read it
+// with Exact, because Path is only for display.
 type FilePath struct {
 	Path string `json:"path"`
 	exactPath

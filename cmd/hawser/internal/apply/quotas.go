@@ -36,21 +36,21 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 	p.eachEntry(ctx, list, keys, func(ctx context.Context, e *entry) error {
 		q := readQuota(e)
 		name := quotaName(q)
-		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needDirectory(ctx, q.Path)); err != nil {
+		if err := cmp.Or(p.declare(e, "quota", name), checkQuota(q), p.needDirectory(ctx, q.Exact())); err != nil {
 			return err
 		}
-		if _, set := current.byName[name]; set && q.Kind == api.QuotaTree && p.isClaim(q.Path) {
-			return p.skipClaim(q.Path)
+		if _, set := current.byName[name]; set && q.Kind == api.QuotaTree && p.isClaim(q.Exact()) {
+			return p.skipClaim(q.Exact())
 		}
-		req := api.QuotaRequest{Path: q.Path, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
-		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Path}
+		req := api.QuotaRequest{Path: q.Exact(), Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
+		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Exact()}
 		if q.Kind.IsDefault() {
 			req.Grace, c.path = &q.Grace, afterPaths // so that it never limits those whom the file exempts
 		}
 		c.run = send(p.client.SetQuota, req)
 		if old, ok := current.byName[name]; ok {
 			c.Action, c.From = Update, limitText(old)
-			if template := templates[path.Dir(q.Path)]; q.Kind == api.QuotaTree && c.From == template.From {
+			if template := templates[path.Dir(q.Exact())]; q.Kind == api.QuotaTree && c.From == template.From {
 				c.From = template.To // the directory follows its parent's each_child first
 			}
 			if q.Kind.HasUsage() && (exceeds(old.UsedBytes, q.Size) || exceeds(old.UsedFiles, q.Files)) {
@@ -63,14 +63,14 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 			p.add(c)
 		}
 		if q.Kind == api.QuotaEachChild {
-			templates[q.Path] = c
-			p.EachChild = append(p.EachChild, EachChild{q.Path, c.From != c.To})
+			templates[q.Exact()] = c
+			p.EachChild = append(p.EachChild, EachChild{q.Exact(), c.From != c.To})
 		}
 		return nil
 	})
 	p.step(ctx, list.Line, func(context.Context) error { return p.checkQuotaNesting(all, all[len(current.all):]) })
 	for _, q := range current.explicit {
-		if !p.isClaim(q.Path) {
+		if !p.isClaim(q.Exact()) {
 			p.noticeUnlisted("quota", quotaName(q))
 		}
 	}
@@ -80,18 +80,18 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 func (p *planner) checkQuotaNesting(all, added []api.Quota) error {
 	trees, eachChild, changed := map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for _, q := range all {
-		trees[q.Path] = trees[q.Path] || q.Kind == api.QuotaTree || q.Kind == api.QuotaEachChild
-		eachChild[q.Path] = eachChild[q.Path] || q.Kind == api.QuotaEachChild
+		trees[q.Exact()] = trees[q.Exact()] || q.Kind == api.QuotaTree || q.Kind == api.QuotaEachChild
+		eachChild[q.Exact()] = eachChild[q.Exact()] || q.Kind == api.QuotaEachChild
 	}
 	for _, q := range added {
-		changed[q.Path] = true
+		changed[q.Exact()] = true
 	}
 	for _, q := range all {
 		nesting, affected := 0, false
 		if q.Kind == api.QuotaEachChild {
 			nesting++
 		}
-		for dir := q.Path; dir != "/"; dir = path.Dir(dir) {
+		for dir := q.Exact(); dir != "/"; dir = path.Dir(dir) {
 			inherits := p.creates(dir) && eachChild[path.Dir(dir)]
 			isRoot := path.Dir(dir) == "/" // its quota is that of the volume, and no tree
 			if inherits || trees[dir] && !isRoot {
@@ -108,7 +108,7 @@ func (p *planner) checkQuotaNesting(all, added []api.Quota) error {
 
 func readQuota(e *entry) api.Quota {
 	q := api.Quota{
-		Path: e.path, Kind: api.QuotaTree, ID: cmp.Or(value(e, "user", 0, parse.User), value(e, "group", 0, parse.Group)),
+		FilePath: api.NewFilePath(e.path), Kind: api.QuotaTree, ID: cmp.Or(value(e, "user", 0, parse.User), value(e, "group", 0, parse.Group)),
 		Size: value(e, "size", 0, parse.SizeLimit), SoftSize: value(e, "soft_size", 0, parse.SizeLimit),
 		Files: value(e, "files", 0, parse.CountLimit), SoftFiles: value(e, "soft_files", 0, parse.CountLimit),
 		Grace: value(e, "grace", 0, parse.DurationLimit),
@@ -142,9 +142,9 @@ func checkQuota(q api.Quota) error {
 		return fmt.Errorf("grace must be at most %s", parse.FormatDuration(volume.MaxQuotaGrace))
 	case !q.Kind.HasUsage() && len(limitRecord(q)) == 0:
 		return fmt.Errorf("an %s quota needs a limit", selectorKey(q.Kind))
-	case q.Kind.IsDefault() && path.Dir(q.Path) != "/":
+	case q.Kind.IsDefault() && path.Dir(q.Exact()) != "/":
 		return errors.New("a default quota applies to a whole volume: use the path /VOLUME")
-	case (q.Kind == api.QuotaUser || q.Kind == api.QuotaGroup) && path.Dir(q.Path) != "/":
+	case (q.Kind == api.QuotaUser || q.Kind == api.QuotaGroup) && path.Dir(q.Exact()) != "/":
 		return fmt.Errorf("a %s quota applies to a whole volume: use the path /VOLUME", q.Kind)
 	}
 	return nil
@@ -165,9 +165,9 @@ func quotaSelector(q api.Quota) record {
 
 func quotaName(q api.Quota) string {
 	if q.Kind == api.QuotaTree {
-		return display(q.Path)
+		return display(q.Exact())
 	}
-	return fmt.Sprintf("%s (%v)", display(q.Path), quotaSelector(q))
+	return fmt.Sprintf("%s (%v)", display(q.Exact()), quotaSelector(q))
 }
 
 func limitRecord(q api.Quota) (r record) {
@@ -221,7 +221,7 @@ func loadQuotas(ctx context.Context, client *api.Client, volumes []string) (quot
 				continue
 			}
 			s.byName[quotaName(q)], s.all = q, append(s.all, q)
-			template, ok := s.byName[quotaName(api.Quota{Path: path.Dir(q.Path), Kind: api.QuotaEachChild})]
+			template, ok := s.byName[quotaName(api.Quota{FilePath: api.NewFilePath(path.Dir(q.Exact())), Kind: api.QuotaEachChild})]
 			if !ok || q.Kind != api.QuotaTree || limitText(q) != limitText(template) {
 				s.explicit = append(s.explicit, q)
 			}
@@ -233,8 +233,8 @@ func loadQuotas(ctx context.Context, client *api.Client, volumes []string) (quot
 func dumpQuotas(ctx context.Context, d *dumper) (list []record, _ error) {
 	quotas, err := loadQuotas(ctx, d.client, d.trees)
 	for _, q := range quotas.all {
-		d.use(q.Path)
-		list = append(list, append(append(record{text("path", q.Path)}, quotaSelector(q)...), limitRecord(q)...))
+		d.use(q.Exact())
+		list = append(list, append(append(record{text("path", q.Exact())}, quotaSelector(q)...), limitRecord(q)...))
 	}
 	return list, err
 }

@@ -43,7 +43,7 @@ func planSeals(ctx context.Context, p *planner, list *yaml.Node) {
 			existing[vol] = slices.DeleteFunc(datasets, func(d api.Dataset) bool { return d.State == api.DatasetWritable || d.State == api.DatasetFailed })
 		}
 		// A seal covers its tree even where it has not marked it yet.
-		if slices.ContainsFunc(existing[vol], func(outer api.Dataset) bool { return protected(outer) && isBelow(e.path, outer.Path) }) {
+		if slices.ContainsFunc(existing[vol], func(outer api.Dataset) bool { return protected(outer) && isBelow(e.path, outer.Exact()) }) {
 			return nil
 		}
 		if err := p.reserveSeal(e.path, existing[vol]); err != nil {
@@ -87,9 +87,9 @@ func (p *planner) reserveSeal(dir string, existing []api.Dataset) error {
 	}
 	for _, d := range existing {
 		switch {
-		case isBelow(d.Path, dir), isBelow(dir, d.Path):
-			return fmt.Errorf("%s overlaps the dataset %s, and seals cannot nest: unseal that first", display(dir), display(d.Path))
-		case d.Path == dir:
+		case isBelow(d.Exact(), dir), isBelow(dir, d.Exact()):
+			return fmt.Errorf("%s overlaps the dataset %s, and seals cannot nest: unseal that first", display(dir), display(d.Exact()))
+		case d.Exact() == dir:
 			return nil // the plan takes over a user's seal
 		}
 	}
@@ -111,8 +111,8 @@ func dumpSeals(ctx context.Context, d *dumper) (list []record, _ error) {
 		}
 		for _, x := range datasets {
 			if protected(x) {
-				d.use(x.Path)
-				sealed = append(sealed, x.Path)
+				d.use(x.Exact())
+				sealed = append(sealed, x.Exact())
 			}
 		}
 	}

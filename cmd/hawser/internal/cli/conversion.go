@@ -63,7 +63,7 @@ func conversionOf(ctx context.Context, c *api.Client, class api.Class) (api.Conv
 	resolved := withoutJunctions(ctx, c, class.Path)
 	list, err := c.Conversions(allowPartial(ctx, &missing))
 	i := slices.IndexFunc(list, func(x api.Conversion) bool {
-		return x.ID == class.Conversion && (x.Path == class.Path || x.Path == resolved)
+		return x.ID == class.Conversion && (x.Exact() == class.Path || x.Exact() == resolved)
 	})
 	if err != nil || i < 0 {
 		return api.Conversion{}, false, cmp.Or(err, missing)
@@ -92,7 +92,7 @@ func conversionRows(t io.Writer, list []api.Conversion) {
 			since = *x.Ended
 		}
 		fmt.Fprintf(t, "%s\tcopies=%d%s ec=%s%s\t%s\t%s\t%d\t%d of %d\t%d\t%s\t%d\t%d\n",
-			bytename.Path(x.Path), x.Copies, listing.MinCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
+			bytename.Path(x.Exact()), x.Copies, listing.MinCopies(" ", x.MinCopies), x.Code, where(x.Disk, x.Unit)+x.Settings(" "), x.State, humanize.Time(since),
 			x.Pass, x.Walked, x.Files, x.Blobs, humanize.IBytes(x.Bytes), x.Kept, x.Errors)
 	}
 }

@@ -82,7 +82,7 @@ func printCounters(ctx context.Context, c *call, counters func(context.Context, 
 func printDiskUsage(cmd *cobra.Command, u api.DiskUsage) error {
 	return printResult(cmd, u, func(w io.Writer) {
 		fmt.Fprintf(w, "%s: %s, files and directories: %d%s%s\n",
-			bytename.Path(u.Path), humanize.IBytes(u.Bytes), u.Files, listing.CountingNote(u.Counting), junctionNote(u.OmitsJunctions))
+			bytename.Path(u.Exact()), humanize.IBytes(u.Bytes), u.Files, listing.CountingNote(u.Counting), junctionNote(u.OmitsJunctions))
 	})
 }
 

@@ -36,7 +36,7 @@ func fileCommand() *cobra.Command {
 
 func writeFile(w io.Writer, f api.File) {
 	fmt.Fprintf(w, "%s: %s, inode %d of volume %s, %d bytes (%s in extents), %s\n",
-		bytename.Path(f.Path), f.Type, f.Ino, f.Volume, f.Size, humanize.IBytes(f.Used), f.Class)
+		bytename.Path(f.Exact()), f.Type, f.Ino, f.Volume, f.Size, humanize.IBytes(f.Used), f.Class)
 	if h := f.Health; f.OmittedExtents > 0 {
 		fmt.Fprintf(w, "%d blobs are whole, %d lack a copy and %d are unreadable; %d extents and %d blobs are not listed\n",
 			h.Whole, h.Degraded, h.Lost, f.OmittedExtents, f.OmittedBlobs)

@@ -98,6 +98,6 @@ func datasetRows(t io.Writer, list []api.Dataset) {
 		if d.User != nil {
 			user = fmt.Sprint(*d.User)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\n", bytename.Path(d.Path), d.State, d.Files, humanize.IBytes(d.Bytes), source, user)
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\t%s\n", bytename.Path(d.Exact()), d.State, d.Files, humanize.IBytes(d.Bytes), source, user)
 	}
 }

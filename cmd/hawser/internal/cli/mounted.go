@@ -183,7 +183,7 @@ func (d mountedDir) du(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		return printDiskUsage(cmd, api.DiskUsage{Path: string(d), Bytes: r.count("bytes"), Files: r.count("files"), OmitsJunctions: r.omitsJunctions()})
+		return printDiskUsage(cmd, api.DiskUsage{FilePath: api.NewFilePath(string(d)), Bytes: r.count("bytes"), Files: r.count("files"), OmitsJunctions: r.omitsJunctions()})
 	}
 	c := &call{cmd: cmd, out: cmd.OutOrStdout(), errOut: cmd.ErrOrStderr()}
 	scan := func(context.Context, api.UsageRequest, func(api.UsageEvent)) (api.UsageRow, error) {

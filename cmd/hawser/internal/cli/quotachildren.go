@@ -32,12 +32,12 @@ func listChildren(c *call, dir string, template api.Quota) (found children, _ er
 	hasQuota := map[string]bool{}
 	for _, q := range quotas {
 		if q.Kind == api.QuotaTree {
-			hasQuota[q.Path] = true
+			hasQuota[q.Exact()] = true
 		}
 	}
 	req := api.FindRequest{Path: dir, Types: "d", MaxDepth: new(1), OmitCovered: true}
 	err = eachFound(ctx, c, req, func(name string) {
-		if hasQuota[template.Path+"/"+name] {
+		if hasQuota[template.Exact()+"/"+name] {
 			found.with++
 		} else {
 			found.without = append(found.without, name)

@@ -25,12 +25,15 @@ func scrubCommand() *cobra.Command {
 	cmd.Flags().StringVar((*string)(&req.Node), "node", "", "scrub only the disks of this node")
 	cmd.Flags().Uint32Var((*uint32)(&req.Store), "store", 0, "scrub only the disk with this number (see 'hawser disk list')")
 	action(cmd, noTimeout, func(ctx context.Context, c *call) error {
-		req.Path = c.optionalArg(0)
+		name := c.optionalArg(0)
+		if name != "" {
+			req.FilePath = new(api.NewFilePath(name))
+		}
 		found := newFindings(cmd, "problem:")
 		sum, err := c.Scrub(ctx, req, func(e api.ScrubEvent) { found.event(e.Problem, e.Progress) })
 		// A mistyped subcommand is indistinguishable from a volume name until the server rejects it.
-		if err != nil && req.Path != "" && len(cmd.SuggestionsFor(req.Path)) > 0 {
-			err = errors.Join(err, unknownCommand(cmd, req.Path))
+		if err != nil && name != "" && len(cmd.SuggestionsFor(name)) > 0 {
+			err = errors.Join(err, unknownCommand(cmd, name))
 		}
 		if err != nil {
 			return found.abort(err)

@@ -93,9 +93,9 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 		case pending, goal:
 			return d, nil
 		case api.DatasetFailed:
-			return d, fmt.Errorf("failed to seal %s: %s", bytename.Path(d.Path), d.Reason)
+			return d, fmt.Errorf("failed to seal %s: %s", bytename.Path(d.Exact()), d.Reason)
 		}
-		return d, fmt.Errorf("another command has reversed the %s: %s is %s", pending, bytename.Path(d.Path), d.State)
+		return d, fmt.Errorf("another command has reversed the %s: %s is %s", pending, bytename.Path(d.Exact()), d.State)
 	}
 	report(cmd, shortTimeout, func(ctx context.Context, c *call) (api.Dataset, error) {
 		d, err := begin(ctx, c, c.args[0])
@@ -123,10 +123,11 @@ func datasetChange(cmd *cobra.Command, pending, goal api.DatasetState, begin fun
 
 // writeDatasetAt describes one volume's part of a tree.
 func writeDatasetAt(w io.Writer, at string, d api.Dataset) {
-	if d.Root == path.Clean("/"+d.Path) {
-		d.Root = at
+	isRoot := d.Root == path.Clean("/"+d.Path)
+	d.FilePath = api.NewFilePath(at)
+	if isRoot {
+		d.Root = d.Path
 	}
-	d.Path = at
 	fmt.Fprintln(w, datasetLine(d))
 }
 
@@ -145,7 +146,7 @@ func awaitDataset(c *call, d *api.Dataset) (err error) {
 // refreshDataset returns a function that updates d.
 func refreshDataset(c *call, d *api.Dataset) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
-		*d, err = c.Dataset(ctx, d.Path)
+		*d, err = c.Dataset(ctx, d.Exact())
 		return err
 	}
 }
@@ -153,12 +154,12 @@ func refreshDataset(c *call, d *api.Dataset) func(context.Context) error {
 func datasetLine(d api.Dataset) string {
 	switch d.State {
 	case api.DatasetWritable:
-		return fmt.Sprintf("%s: writable", bytename.Path(d.Path))
+		return fmt.Sprintf("%s: writable", bytename.Path(d.Exact()))
 	case api.DatasetFailed:
-		return fmt.Sprintf("%s: writable; sealing failed: %s", bytename.Path(d.Path), oneLine(d.Reason))
+		return fmt.Sprintf("%s: writable; sealing failed: %s", bytename.Path(d.Exact()), oneLine(d.Reason))
 	}
 	var line strings.Builder
-	line.WriteString(fmt.Sprintf("%s: %s", bytename.Path(d.Path), d.State))
+	line.WriteString(fmt.Sprintf("%s: %s", bytename.Path(d.Exact()), d.State))
 	if d.Root != path.Clean("/"+d.Path) {
 		line.WriteString(" as part of " + bytename.Path(d.Root).String())
 	}

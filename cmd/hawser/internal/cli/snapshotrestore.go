@@ -76,7 +76,8 @@ func snapshotCancel() *cobra.Command {
 		if err != nil {
 			return api.Restore{}, fmt.Errorf("%q is not a restore id: see `hawser snapshot list`", c.args[1])
 		}
-		return c.CancelRestore(ctx, api.RestoreRef{Volume: c.args[0], ID: id})
+		// A RestoreRef cannot carry the path of a junction that is not UTF-8.
+		return c.CancelRestore(ctx, api.RestoreRef{Volume: withoutJunctions(ctx, c.Client, c.args[0]), ID: id})
 	}, writeRestore)
 }
 

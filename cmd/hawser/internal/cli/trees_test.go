@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -499,6 +500,11 @@ func TestJunctionWithUndecodableName(t *testing.T) {
 	f.says("snapshot list /in", "own")
 	f.says("snapshot list "+at, "own")
 	f.says("snapshot list /main --junctions=false", "!own")
+	f.mkdir("/in/dir")
+	f.says("snapshot create " + at + " later")
+	var r api.Restore
+	noError(t, json.Unmarshal([]byte(f.says("snapshot restore "+at+"/dir later --to "+at+"/copy -o json")), &r))
+	f.says(fmt.Sprint("snapshot cancel ", at, " ", r.ID))
 	f.says("snapshot delete " + at + " own")
 	f.says("snapshot create " + at + " alone --junctions=false")
 	f.says("snapshot list /in", "alone")

@@ -134,7 +134,11 @@ func (k *keeper) Scrub(_ context.Context, r api.ScrubRequest, report func(api.Sc
 		report(api.ScrubEvent{Problem: "a copy"})
 		sum.Repaired, sum.Failed, sum.Skipped = 2, 1, []cluster.StoreID{2}
 	}
-	return sum, k.ask("scrub", r)
+	var name string
+	if r.FilePath != nil {
+		name = r.Exact()
+	}
+	return sum, k.ask("scrub", fmt.Sprintf("{Path:%s Node:%s Store:%d}", name, r.Node, r.Store))
 }
 
 func (k *keeper) ScrubStatus(context.Context) ([]api.NodeScrubs, error) {

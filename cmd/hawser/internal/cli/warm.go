@@ -72,7 +72,7 @@ func datasetUnpin() *cobra.Command {
 	cmd := &cobra.Command{Use: "unpin [PATH]", Short: "Allow the caches to evict a pinned dataset", Args: cobra.MaximumNArgs(1)}
 	all := cmd.Flags().Bool("all", false, "remove every pin, including those of deleted or rewritten files")
 	return cacheCommand(cmd, &req, func() error {
-		if *all == (req.Path != "") {
+		if *all == (req.Exact() != "") {
 			return errors.New("specify either PATH or --all")
 		}
 		return nil
@@ -83,7 +83,7 @@ func datasetUnpin() *cobra.Command {
 func cacheCommand(cmd *cobra.Command, req *api.WarmRequest, validate func() error) *cobra.Command {
 	cmd.Flags().StringSliceVar(&req.Nodes, "node", nil, "use only these nodes, separated by commas (default: all that serve NFS)")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
-		req.Path = c.optionalArg(0)
+		req.FilePath = api.NewFilePath(c.optionalArg(0))
 		if err := validate(); err != nil {
 			return err
 		}

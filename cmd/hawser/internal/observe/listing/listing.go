@@ -118,7 +118,7 @@ func Locks(list api.LockList) Table {
 func Quotas(list []api.Quota) Table {
 	t := newTable("no quotas", "PATH", "QUOTA", "SIZE", "SOFT", "HARD", "FILES", "SOFT", "HARD", "STATE")
 	for _, q := range list {
-		row := []string{bytename.Path(q.Path).String(), QuotaName(q.Kind, q.ID)}
+		row := []string{bytename.Path(q.Exact()).String(), QuotaName(q.Kind, q.ID)}
 		columns := func(format func(uint64) string, used, soft, hard uint64) {
 			for i, n := range []uint64{used, soft, hard} {
 				if i == 0 && !q.Kind.HasUsage() || i > 0 && n == 0 {

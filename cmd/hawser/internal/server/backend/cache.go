@@ -58,7 +58,7 @@ func (svc *cacheService) Warm(ctx context.Context, req api.WarmRequest, progress
 		return nil, cluster.EINVAL.Errorf("the TTL is %v: must be at least 1s", req.TTL)
 	case req.Unpin && (req.Pin || req.TTL != 0):
 		return nil, cluster.EINVAL.Errorf("cannot both pin and unpin")
-	case req.Unpin && req.Path == "":
+	case req.Unpin && req.Exact() == "":
 		run.call(ctx, warm.Request{Op: warm.UnpinAll}, warm.Counts{})
 		return run.results, nil
 	case req.Unpin:
@@ -66,7 +66,7 @@ func (svc *cacheService) Warm(ctx context.Context, req api.WarmRequest, progress
 	case req.Pin && req.TTL == 0:
 		q.PinFor = warm.Forever
 	}
-	tree, err := lookupVersion(ctx, svc.member, req.Path)
+	tree, err := lookupVersion(ctx, svc.member, req.Exact())
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ func (svc *classService) Conversions(ctx context.Context) ([]api.Conversion, err
 
 func (svc *classService) describeConversion(name string, c *volume.Conversion) api.Conversion {
 	x := api.Conversion{
-		ID: c.ID, Volume: name, Path: c.Path, Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
+		ID: c.ID, Volume: name, FilePath: api.NewFilePath(c.Path), Copies: c.Copies, MinCopies: c.MinCopies, Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), State: conversionState(c.State),
 		Begun: time.Unix(0, int64(c.Begun)), Pass: c.Pass, Walked: c.Walked, Files: c.Files, Blobs: c.Blobs, Bytes: c.Bytes,
 		Kept: c.Kept, Errors: c.Errors, Tier: describeTier(svc.member, c.Remote, c.RemoteAfter),
 	}

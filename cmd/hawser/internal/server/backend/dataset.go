@@ -56,12 +56,12 @@ func (svc *datasetService) Datasets(ctx context.Context, name string) ([]api.Dat
 			list = append(list, svc.describeDataset("/"+v.Name()+dir, view, &a))
 		}
 	}
-	slices.SortFunc(list, func(a, b api.Dataset) int { return cmp.Compare(a.Path, b.Path) })
+	slices.SortFunc(list, func(a, b api.Dataset) int { return cmp.Compare(a.Exact(), b.Exact()) })
 	return list, nil
 }
 
 func (svc *datasetService) describeDataset(name string, v volume.View, a *cluster.Attr) api.Dataset {
-	d := api.Dataset{Path: name, State: api.DatasetWritable}
+	d := api.Dataset{FilePath: api.NewFilePath(name), State: api.DatasetWritable}
 	imported := describeImport(v, a.Ino) // first, so that a finished import shows its seal
 	if s, ok := v.SealOf(a); ok {
 		d = svc.describeSeal(name, v, &s)
@@ -174,7 +174,7 @@ func waitingSeals(m *member.Node, now time.Time) (list problem.List) {
 
 func (svc *datasetService) describeSeal(name string, v volume.View, s *volume.Seal) api.Dataset {
 	d := api.Dataset{
-		Path: name, State: api.DatasetSealing, ID: s.ID, Root: bytename.Escape(s.Path), Since: time.Unix(0, int64(s.Since)),
+		FilePath: api.NewFilePath(name), State: api.DatasetSealing, ID: s.ID, Root: bytename.Escape(s.Path), Since: time.Unix(0, int64(s.Since)),
 		Files: s.Files, Directories: s.Dirs, Bytes: s.Bytes,
 	}
 	if s.User.Set {

@@ -58,7 +58,7 @@ func (svc *inspectionService) File(ctx context.Context, path string, verify bool
 	}
 	view := v.View()
 	f := api.File{
-		Path: path, Volume: v.Name(), Ino: uint64(a.Ino), Type: typeName(a.Type), Size: a.Size, Used: a.Used,
+		FilePath: api.NewFilePath(path), Volume: v.Name(), Ino: uint64(a.Ino), Type: typeName(a.Type), Size: a.Size, Used: a.Used,
 		Class: className(a.Class) + describeTier(svc.member, a.Class.Remote, a.Class.RemoteAfter).Settings(", "),
 	}
 	if a.Type != cluster.TypeRegular {

@@ -70,7 +70,7 @@ func (r quotaRef) get() (api.Quota, error) {
 	if r.kind.IsDefault() {
 		q, exists = describeDefault(r.volume.View(), r.kind)
 	}
-	if q.Path = r.path; exists {
+	if q.FilePath = api.NewFilePath(r.path); exists {
 		return q, nil
 	}
 	what := fmt.Sprint(q.Kind, " quota")
@@ -242,8 +242,8 @@ func (svc *quotaService) Quotas(ctx context.Context, name string) ([]api.Quota, 
 		}
 		list = append(list, volumeQuotas(v.View(), "/"+v.Name(), v.Now())...)
 	}
-	list = slices.DeleteFunc(list, func(q api.Quota) bool { return !strings.HasPrefix(q.Path+"/", prefix) })
-	slices.SortStableFunc(list, func(a, b api.Quota) int { return cmp.Compare(a.Path, b.Path) })
+	list = slices.DeleteFunc(list, func(q api.Quota) bool { return !strings.HasPrefix(q.Exact()+"/", prefix) })
+	slices.SortStableFunc(list, func(a, b api.Quota) int { return cmp.Compare(a.Exact(), b.Exact()) })
 	return list, nil
 }
 
@@ -268,7 +268,7 @@ func volumeQuotas(v volume.View, root string, now cluster.Time) (list []api.Quot
 	paths, pins := v.DirPaths(dirs), v.Junctions()
 	for i, q := range found {
 		if p, ok := paths[dirs[i]]; ok {
-			q.Path, q.Covered = root+p, isCovered(pins, p)
+			q.FilePath, q.Covered = api.NewFilePath(root+p), isCovered(pins, p)
 			list = append(list, q)
 		}
 	}
@@ -283,11 +283,11 @@ func (svc *quotaService) DiskUsage(ctx context.Context, name string) (api.DiskUs
 	}
 	v := ref.volume.View()
 	if q := v.Quota(ref.target); q.Dir != 0 {
-		return api.DiskUsage{Path: ref.path, Bytes: q.Used.Bytes, Files: q.Used.Inodes, Counting: v.Counting(&q)}, nil
+		return api.DiskUsage{FilePath: api.NewFilePath(ref.path), Bytes: q.Used.Bytes, Files: q.Used.Inodes, Counting: v.Counting(&q)}, nil
 	}
 	if cluster.Ino(ref.target.ID) != cluster.RootIno {
 		return api.DiskUsage{}, cluster.ENOENT.Errorf("%s is not a quota tree: scan it with `hawser du --scan`, or run `hawser quota set` on it without limits to track its usage", ref.path)
 	}
 	u := v.Usage()
-	return api.DiskUsage{Path: ref.path, Bytes: u.Bytes, Files: u.Inodes}, nil
+	return api.DiskUsage{FilePath: api.NewFilePath(ref.path), Bytes: u.Bytes, Files: u.Inodes}, nil
 }

@@ -83,11 +83,11 @@ func (svc *scrubService) Scrub(ctx context.Context, req api.ScrubRequest, report
 		return api.ScrubSummary{}, member.ErrNotMember
 	}
 	d := &scrubRun{svc: svc, report: report, sum: api.ScrubSummary{Stores: []cluster.StoreID{}}}
-	if req.Path != "" {
+	if req.FilePath != nil && req.Exact() != "" {
 		if req.Node != "" || req.Store != 0 {
 			return d.sum, cluster.EINVAL.Errorf("cannot combine a path with a node or disk: specify only one")
 		}
-		err := d.path(ctx, req.Path)
+		err := d.path(ctx, req.Exact())
 		return d.sum, err
 	}
 	r, err := svc.member.RegistryAt(ctx)

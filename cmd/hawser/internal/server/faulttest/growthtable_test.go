@@ -268,7 +268,7 @@ func (g *grown) reportRows() []growthRow {
 		grows(linear, "ScanUsage, Find: the volume", streaming(a.ScanUsage, api.UsageRequest{Path: "/main"}), streaming(a.Find, api.FindRequest{Path: "/main"})),
 		grows(constant, "Warm: a small tree", streaming(a.Warm, api.WarmRequest{Path: "/main/work"})),
 		grows(constant, "CancelWarmUps", asking(a.CancelWarmUps, api.CancelWarmRequest{FilePath: api.NewFilePath("/main/work")})),
-		grows(constant, "Scrub: a small tree", streaming(a.Scrub, api.ScrubRequest{Path: "/main/work"})),
+		grows(constant, "Scrub: a small tree", streaming(a.Scrub, api.ScrubRequest{FilePath: new(api.NewFilePath("/main/work"))})),
 		grows(linear, "Scrub, scrub: all disks", streaming(a.Scrub, api.ScrubRequest{})),
 		grows(linear, "Check", streaming(a.Check, api.CheckRequest{Data: true})),
 	}

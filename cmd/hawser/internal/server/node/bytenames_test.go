@@ -31,14 +31,14 @@ func TestByteNames(t *testing.T) {
 	if got, err := n.SetClass(within(t), api.Class{Path: dir, Consistency: "relaxed", Convert: true}); err != nil || got.Path != dir {
 		t.Errorf("SetClass: got path %q, %v", got.Path, err)
 	}
-	if got, err := n.Conversions(within(t)); err != nil || len(got) != 1 || got[0].Path != dir {
+	if got, err := n.Conversions(within(t)); err != nil || len(got) != 1 || got[0].Exact() != dir {
 		t.Errorf("Conversions: got %#v, %v", got, err)
 	}
-	if _, err := n.Scrub(within(t), api.ScrubRequest{Path: dir + "/" + name}, func(api.ScrubEvent) {}); err != nil {
+	if _, err := n.Scrub(within(t), api.ScrubRequest{FilePath: new(api.NewFilePath(dir + "/" + name))}, func(api.ScrubEvent) {}); err != nil {
 		t.Errorf("Scrub: %v", err)
 	}
 	f, err := n.File(within(t), dir, false)
-	if err != nil || f.Path != dir {
+	if err != nil || f.Exact() != dir {
 		t.Errorf("File: got path %q, %v", f.Path, err)
 	}
 	if text, err := json.Marshal(f); err != nil || !strings.Contains(string(text), `"path_base64":"L21haW4vY2Fm6Q=="`) {

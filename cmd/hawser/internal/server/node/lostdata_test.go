@@ -128,7 +128,7 @@ func TestLostDiskReturns(t *testing.T) {
 		t.Error("a scrub of the cluster is incomplete because of the removed disk")
 	}
 	eventually(t, "a scrub reports the loss", func() bool {
-		sum, _ := n.scrubNow(api.ScrubRequest{Path: "/main/f1"})
+		sum, _ := n.scrubNow(api.ScrubRequest{FilePath: new(api.NewFilePath("/main/f1"))})
 		return sum.Failed == 1
 	})
 
@@ -185,7 +185,7 @@ func TestDrainPastBadBlock(t *testing.T) {
 func TestLossStallsNoJob(t *testing.T) {
 	n := startLossTest(t)
 	n.lose("/main/f0")
-	n.scrubNow(api.ScrubRequest{Path: "/main/f0"})
+	n.scrubNow(api.ScrubRequest{FilePath: new(api.NewFilePath("/main/f0"))})
 	n.restart(func() {})
 	n.awaitLostFiles("/main/f0")
 	eventually(t, "the disk is complete", func() bool {

@@ -185,7 +185,7 @@ func TestScrub(t *testing.T) {
 
 	t.Run("on demand", func(t *testing.T) {
 		for _, req := range []api.ScrubRequest{
-			{}, {Path: "/main"}, {Path: "/main/large"}, {Node: "n2"}, {Store: nodes[1].storeOf()},
+			{}, {FilePath: new(api.NewFilePath("/main"))}, {FilePath: new(api.NewFilePath("/main/large"))}, {Node: "n2"}, {Store: nodes[1].storeOf()},
 		} {
 			lost := nodes[1].lose("/main/large")
 			if sum := nodes[2].scrubCompletely(req, 0); sum.Repaired == 0 || sum.Repaired > uint64(lost) || sum.Missing-sum.Failed != sum.Repaired || sum.Bad != 0 {
@@ -205,7 +205,7 @@ func TestScrub(t *testing.T) {
 			}
 		}
 		nodes[0].awaitVerified("/main/large")
-		for _, req := range []api.ScrubRequest{{Node: "n9"}, {Store: 99}, {Path: "/main/none"}, {Path: "/main", Node: "n1"}} {
+		for _, req := range []api.ScrubRequest{{Node: "n9"}, {Store: 99}, {FilePath: new(api.NewFilePath("/main/none"))}, {FilePath: new(api.NewFilePath("/main")), Node: "n1"}} {
 			if _, err := nodes[0].Client.Scrub(within(t), req, func(api.ScrubEvent) {}); err == nil {
 				t.Errorf("%+v: no error", req)
 			}
@@ -232,7 +232,7 @@ func TestScrub(t *testing.T) {
 		for _, n := range nodes {
 			n.lose("/main/large")
 		}
-		sum, problems := nodes[0].scrubNow(api.ScrubRequest{Path: "/main/large"})
+		sum, problems := nodes[0].scrubNow(api.ScrubRequest{FilePath: new(api.NewFilePath("/main/large"))})
 		if int(sum.Failed) != copies || len(problems) != copies || !strings.Contains(problems[0], "is missing, and could not be repaired") {
 			t.Errorf("%+v, %q", sum, problems)
 		}

@@ -65,6 +65,6 @@ csi:
   registry: ""
   sidecars:
     provisioner: sig-storage/csi-provisioner:v6.4.1
-    attacher: sig-storage/csi-attacher:v4.10.0
+    attacher: sig-storage/csi-attacher:v4.13.1
     resizer: sig-storage/csi-resizer:v2.3.1
     snapshotter: sig-storage/csi-snapshotter:v8.7.1

@@ -59,7 +59,11 @@ spec:
             - --csi-address=/csi/csi.sock
             - --leader-election
             - --timeout=60s
-            {{- if eq $name "resizer" }}
+            {{- if eq $name "attacher" }}
+            # Each attachment takes two requests, and a job on many nodes needs all its attachments at once.
+            - --kube-api-qps=100
+            - --kube-api-burst=200
+            {{- else if eq $name "resizer" }}
             - --handle-volume-inuse-error=false
             {{- else if eq $name "snapshotter" }}
             - --feature-gates=CSIVolumeGroupSnapshot=false

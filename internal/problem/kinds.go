@@ -359,8 +359,8 @@ var kinds = map[Kind]definition{
 	},
 	DeletionsBraked: {
 		subject: "volume", runbook: "lifecycle.md#the-brake",
-		meaning: "A lifecycle rule, purge rule or migration would delete a large share of its tree, and waits for confirmation.",
-		remedy:  "Check with a dry run that the deletions are intended, and then run `hawser deletions confirm PATH`.",
+		meaning: "A lifecycle rule, purge rule, migration or import would delete a large share of its tree, and waits for confirmation.",
+		remedy:  "Check that the deletions are intended, with a dry run or in the bucket of an import, and then run `hawser deletions confirm PATH`.",
 	},
 	DeletionsPaused: {
 		subject: "volume, or none for the cluster", runbook: "lifecycle.md#pausing",

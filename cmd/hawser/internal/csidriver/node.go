@@ -89,7 +89,7 @@ func (n *Node) lock(id, path string) (unlock func(), _ error) {
 }
 
 // NodeStageVolume mounts a volume.
-func (n *Node) NodeStageVolume(ctx context.Context, req *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
+func (n *Node) NodeStageVolume(_ context.Context, req *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
 	unlock, err := n.lock(req.VolumeId, req.StagingTargetPath)
 	if err != nil {
 		return nil, err
@@ -102,14 +102,14 @@ func (n *Node) NodeStageVolume(ctx context.Context, req *csi.NodeStageVolumeRequ
 	case err != nil:
 		return nil, err
 	case m == nil:
-		return &csi.NodeStageVolumeResponse{}, n.mount(ctx, req)
+		return &csi.NodeStageVolumeResponse{}, n.mount(req)
 	case !m.IsNFS():
 		return nil, status.Errorf(codes.AlreadyExists, "another file system is mounted at %s", req.StagingTargetPath)
 	}
 	return &csi.NodeStageVolumeResponse{}, nil
 }
 
-func (n *Node) mount(ctx context.Context, req *csi.NodeStageVolumeRequest) error {
+func (n *Node) mount(req *csi.NodeStageVolumeRequest) error {
 	dir, err := mountedPath(req.VolumeId)
 	if err != nil {
 		return err
@@ -124,6 +124,8 @@ func (n *Node) mount(ctx context.Context, req *csi.NodeStageVolumeRequest) error
 	given := req.VolumeCapability.GetMount().MountFlags
 	flags, options := mountOptions(isStatic(req.VolumeId), req.PublishContext[readOnlyKey] == "true", given)
 	servers, taken := orderServers(strings.Split(req.PublishContext[serversKey], ","), usesRDMA(given), table)
+	preferAnswering(servers[:len(servers)-len(taken)], func(server string) bool { return answersNFS(net.JoinHostPort(server, "2049"), probeTimeout) })
+	// The loop outlasts the call, which the kubelet ends after two minutes. Its next call finds the mount.
 	for _, server := range servers {
 		source := strings.TrimSuffix(net.JoinHostPort(server, ""), ":") + ":" + dir
 		if err = unix.Mount(source, req.StagingTargetPath, "nfs", flags, options+",addr="+server); err == nil {
@@ -142,9 +144,7 @@ func (n *Node) mount(ctx context.Context, req *csi.NodeStageVolumeRequest) error
 		case errors.Is(err, unix.EINVAL):
 			return invalid("failed to mount %s (%v): check the mountOptions, and the kernel's log", source, err)
 		}
-		if err = fmt.Errorf("failed to mount %s: %w", source, err); ctx.Err() != nil {
-			break
-		}
+		err = fmt.Errorf("failed to mount %s: %w", source, err)
 	}
 	return err
 }

@@ -1,9 +1,12 @@
 package csidriver
 
 import (
+	"net"
 	"slices"
+	"time"
 
 	"github.com/hawserfs/hawser/cmd/hawser/internal/mounts"
+	"github.com/hawserfs/hawser/internal/nfsprobe"
 )
 
 // Linux gives all NFSv4 mounts of one address the transport of the first. A claim for TCP would then
@@ -29,6 +32,34 @@ func orderServers(servers []string, rdma bool, table mounts.Table) (ordered, tak
 		}
 	}
 	return slices.Concat(reused, free, taken), taken
+}
+
+// probeTimeout is longer than most failovers, so that they do not make a node use a second address.
+const probeTimeout = 8 * time.Second
+
+// preferAnswering moves the first servers to the end of the list, in place, as long as they do not answer. A
+// mount gives up on a silent address only after three minutes.
+func preferAnswering(servers []string, answers func(server string) bool) {
+	if len(servers) < 2 {
+		return
+	}
+	if i := slices.IndexFunc(servers, answers); i > 0 {
+		copy(servers, slices.Concat(servers[i:], servers[:i]))
+	}
+}
+
+// answersNFS reports whether an RPC server answers at an address and port in time.
+func answersNFS(hostPort string, timeout time.Duration) bool {
+	deadline := time.Now().Add(timeout)
+	conn, err := net.DialTimeout("tcp", hostPort, timeout)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	if err = conn.SetDeadline(deadline); err == nil {
+		_, err = nfsprobe.Call(conn)
+	}
+	return err == nil
 }
 
 // serversUsing returns the addresses of the NFSv4 mounts that use RDMA, or that do not.

@@ -20,6 +20,8 @@ const (
 	auditHead    = 'h' // an audit
 	auditReviews = 'r' // blob: the index of the last command that queued it
 	auditWeak    = 'w' // blob: the class that it falls short of
+	auditRaises  = 'm' // inode: the position of its raise; see raise.go
+	auditLevel12 = 'l' // see level12Rules
 )
 
 const (
@@ -85,6 +87,8 @@ type BlobUse struct {
 type StepAudit struct {
 	From, To string
 	Found    []BlobUse
+	// Raises makes the command take a step through the queue of moved files instead (raise.go). It needs FeatureRaises.
+	Raises bool
 }
 
 // Kind returns KindStepAudit.
@@ -96,6 +100,9 @@ func (c StepAudit) AppendTo(dst []byte) []byte {
 	for _, u := range c.Found {
 		dst = codec.AppendUvarint(codec.AppendUint64(dst, uint64(u.Blob)), uint64(u.Ino))
 	}
+	if c.Raises {
+		dst = codec.AppendBool(dst, true)
+	}
 	return dst
 }
 
@@ -103,6 +110,11 @@ func (c *StepAudit) decode(d *codec.Dec) {
 	c.From, c.To = d.String(maxPosition), d.String(maxPosition)
 	for range d.Count(9) {
 		c.Found = append(c.Found, BlobUse{cluster.BlobID(d.Uint64()), cluster.Ino(d.Uvarint())})
+	}
+	if d.Len() > 0 {
+		if c.Raises = d.Bool(); !c.Raises {
+			d.Fail()
+		}
 	}
 }
 
@@ -112,6 +124,9 @@ func applyStepAudit(tx *fsm.Tx, _ *fsm.Envelope, c *StepAudit, dst []byte) ([]by
 	switch {
 	case len(c.Found) > maxFindings || !v.Formatted():
 		return dst, cluster.EINVAL
+	case c.Raises:
+		stepRaises(tx)
+		return dst, cluster.OK
 	case a.position != c.From:
 		return dst, cluster.ECONFLICT
 	case c.From == "":

@@ -64,6 +64,7 @@ func applyMoveTree(tx *fsm.Tx, _ *fsm.Envelope, c *MoveTree, dst []byte) ([]byte
 	n := mustInode(tx, &e.Dirent)
 	n.touch(tx)
 	n.arrive(tx)
+	n.raiseMoved(tx, from.Ino, &dir)
 	if n.Type == cluster.TypeDirectory {
 		n.copied = copyMark{}
 		tx.Publish(EventPermissions{Ino: n.Ino})

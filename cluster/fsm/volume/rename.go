@@ -205,6 +205,7 @@ func (r *rename) apply(tx *fsm.Tx, rec *record) cluster.Errno {
 		r.moved.arrive(tx)
 	}
 	r.moved.touch(tx)
+	r.moved.raiseMoved(tx, r.FromDir, r.to)
 	r.moved.renameQuota(tx, r.from, r.to)
 	storeInode(tx, &r.moved)
 	r.from.modify(tx)

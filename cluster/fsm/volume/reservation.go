@@ -176,12 +176,17 @@ func (n *inode) addReserved(tx *fsm.Tx, delta int64) {
 	addFootprint(tx, n.Class.Disk, int64(Footprint(n.Class, n.Reserved)-before))
 }
 
-// setFileClass changes the class of a regular file, and the footprint of its reservations.
+// setFileClass changes the class of a regular file, and leaves its weak blobs to an audit.
 func (n *inode) setFileClass(tx *fsm.Tx, class cluster.Class) {
+	n.noteClass(tx, class)
+	n.putFileClass(tx, class)
+}
+
+// putFileClass changes the class of a regular file, and the footprint of its reservations.
+func (n *inode) putFileClass(tx *fsm.Tx, class cluster.Class) {
 	addFootprint(tx, n.Class.Disk, -int64(Footprint(n.Class, n.Reserved)))
 	addFootprint(tx, class.Disk, int64(Footprint(class, n.Reserved)))
 	n.requeue(tx, class)
-	n.noteClass(tx, class)
 	n.Class = class
 }
 

@@ -1,8 +1,11 @@
 package volume
 
 import (
+	"cmp"
 	"fmt"
+	"path"
 	"slices"
+	"strings"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -47,7 +50,7 @@ type CancelRestore struct {
 }
 
 // A Restore is the progress of a BeginRestore. The copy is built under TempName and renamed
-// when it is complete. If the restore fails or is cancelled, the partial copy stays there.
+// when it is complete. If the restore is cancelled, the partial copy stays there; see also freeCopy.
 type Restore struct {
 	BeginRestore
 	ID    uint64 // the index of its BeginRestore
@@ -154,11 +157,27 @@ func advanceRestore(tx *fsm.Tx, id uint64, scan *restoreScan) cluster.Errno {
 			r = w.Restore
 		} else {
 			tx.Rollback()
+			partial := r.walk[0].target
 			r.State, r.Errno, r.walk = RestoreFailed, errno, nil
+			r.freeCopy(tx, partial)
 		}
 	}
 	storeRestore(tx, &r)
 	return cluster.OK
+}
+
+// freeCopy moves the partial copy of a failed restore into the trash, to be freed at once. It keeps one
+// that a client has changed, because that may hold the client's data, and one that cannot be removed.
+func (r *Restore) freeCopy(tx *fsm.Tx, partial cluster.Ino) {
+	if r.Errno == cluster.ECONFLICT || !level12Rules(tx) {
+		return
+	}
+	_, dir, _ := strings.Cut(strings.TrimPrefix(path.Dir(r.Path), "/"), "/") // without the volume's name
+	c := RemoveTree{Dir: r.Dir, Name: r.TempName(), Ino: partial, Path: path.Join("/", dir, r.TempName())}
+	storeRestore(tx, r) // a running restore is an obstacle
+	if _, errno := applyRemoveTree(tx, tx.Envelope(), &c, nil); cmp.Or(tx.Refusal(), errno) != cluster.OK {
+		tx.Rollback()
+	}
 }
 
 func applyCancelRestore(tx *fsm.Tx, _ *fsm.Envelope, c *CancelRestore, dst []byte) ([]byte, cluster.Errno) {

@@ -73,6 +73,10 @@ func (w *restoreWalk) advance(l *restoreLevel) cluster.Errno {
 	}
 	target.Mode, target.ACL, target.Atime, target.Mtime = source.Mode, source.ACL, source.Atime, source.Mtime
 	target.touch(w.tx)
+	if len(w.walk) == 1 {
+		dir, _ := loadInode(w.tx, w.Dir)
+		target.raiseMoved(w.tx, source.Parent, &dir)
+	}
 	storeInode(w.tx, &target)
 	if w.walk = w.walk[:len(w.walk)-1]; len(w.walk) == 0 {
 		return w.publish(target.Ino)

@@ -288,7 +288,9 @@ func (c *checker) checkAudit() {
 		switch isBlob := len(key) == 2+8; {
 		case slices.Equal(key, auditKey):
 			_, ok = parseAudit(val)
-		case isBlob && key[1] == auditReviews:
+		case slices.Equal(key, level12Key):
+			ok = true
+		case isBlob && (key[1] == auditReviews || key[1] == auditRaises):
 			ok = parseNumbers(val, new(uint64))
 		case isBlob && key[1] == auditWeak:
 			if _, ok = parseWeak(val); ok {

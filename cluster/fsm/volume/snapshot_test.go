@@ -335,3 +335,30 @@ func TestSnapshotCheck(t *testing.T) {
 	}
 	e.check()
 }
+
+// TestFailedRestoreFreesItsCopy lets a restore fail at a quota, and at a name that is taken.
+func TestFailedRestoreFreesItsCopy(t *testing.T) {
+	for _, errno := range []cluster.Errno{cluster.EDQUOT, cluster.EEXIST} {
+		e, set := newSnapshotEnv(t)
+		e.must("", StepAudit{Raises: true})
+		e.fragmented("f", set, restoreStep+10)
+		if errno == cluster.EDQUOT {
+			limits := Limits{Hard: Usage{Bytes: 2*e.attrOf(e.named("f")).Used - 1}}
+			e.must("", SetQuota{Target: QuotaTarget{Kind: QuotaTree, ID: uint64(cluster.RootIno)}, Limits: limits})
+		}
+		for e.view.Uncounted() > 0 {
+			e.must("", CountQuotas{})
+		}
+		r, _ := e.view.Restore(e.beginRestore(e.snapshot("s"), cluster.RootIno, "copy"))
+		partial := e.named(r.TempName())
+		if errno == cluster.EEXIST {
+			e.create("copy")
+		}
+		e.finishSnapshotSteps()
+		r, _ = e.view.Restore(r.ID)
+		_, left := e.view.Lookup(r.Dir, r.TempName())
+		if removal, _ := e.view.Removal(partial); r.Errno != errno || left || !removal.Freeing {
+			t.Errorf("the restore is %+v, its copy has a name: %v, and its removal is %+v", r, left, removal)
+		}
+	}
+}

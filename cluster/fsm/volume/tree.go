@@ -126,6 +126,7 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	}
 	n.Nlink++
 	n.touch(tx)
+	n.raiseFor(tx, &dir)
 	n.linkQuota(tx, &dir)
 	storeInode(tx, &n)
 	before := dir.Change

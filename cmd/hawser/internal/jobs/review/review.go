@@ -4,7 +4,7 @@
 // The volume's state machine queues the blobs whose files have changed, and lists those that
 // are too weak for one of them. A pass has three stages:
 //
-//  1. It continues the audit, which finds the blobs that no command has queued.
+//  1. It lists the weak blobs of moved files, and continues the audit, which finds those that no command has queued.
 //  2. It rewrites the weak blobs with more redundancy.
 //  3. For each queued blob, it finds the files that really refer to it and records them, which
 //     frees the blob for the cold tier and for compaction. It then moves the blob to the disks
@@ -32,6 +32,7 @@ import (
 const (
 	passRecords  = 1 << 20 // records that each scan reads in one pass, roughly
 	auditRecords = 1 << 16 // extents per step of an audit
+	passRaises   = 1 << 10 // commands
 	weakPage     = 16      // blobs; a page with a failure ends the stage
 	parallel     = 4       // blobs that move concurrently
 )
@@ -51,6 +52,8 @@ type Reviewer struct {
 	Now     func() cluster.Time
 	// Proceed returns false to end a pass early.
 	Proceed func() bool
+	// Level returns the cluster's feature level.
+	Level func() cluster.Level
 
 	lastWeak, lastReviewed cluster.BlobID
 	census                 census
@@ -59,7 +62,7 @@ type Reviewer struct {
 // Pass does a bounded amount of scanning, and moves the blobs that need it. A blob that
 // fails stays listed and does not stop the others.
 func (r *Reviewer) Pass(ctx context.Context) error {
-	return errors.Join(r.audit(ctx), r.strengthen(ctx), r.review(ctx))
+	return errors.Join(r.raise(ctx), r.audit(ctx), r.strengthen(ctx), r.review(ctx))
 }
 
 func (r *Reviewer) running(ctx context.Context) bool { return ctx.Err() == nil && r.Proceed() }
@@ -76,6 +79,20 @@ func (r *Reviewer) audit(ctx context.Context) error {
 		}
 		if step.To == "" {
 			break
+		}
+	}
+	return nil
+}
+
+// RaiseDue reports whether files wait for the redundancy of the directories into which they were moved.
+func (r *Reviewer) RaiseDue() bool {
+	return r.Level() >= volume.FeatureRaises.Level && r.Volume.View().RaiseDue()
+}
+
+func (r *Reviewer) raise(ctx context.Context) error {
+	for step := 0; step < passRaises && r.running(ctx) && r.RaiseDue(); step++ {
+		if err := r.Volume.Commit(ctx, volume.StepAudit{Raises: true}); err != nil {
+			return fmt.Errorf("giving moved files the redundancy of their directories: %w", err)
 		}
 	}
 	return nil

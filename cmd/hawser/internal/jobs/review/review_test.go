@@ -56,6 +56,7 @@ func newEnv(t *testing.T) *env {
 		Wait: pace.New(0).Wait, NoSpace: func(cluster.Class) bool { return false },
 	})
 	e.reviewer = Reviewer{Volume: e, Conform: r.Conform, Now: func() cluster.Time { return 1 }, Proceed: func() bool { return true }}
+	e.reviewer.Level = func() cluster.Level { return cluster.NewestLevel }
 	return e
 }
 
@@ -241,6 +242,102 @@ var waysToGetData = map[string]func(*env) cluster.BlobID{
 		e.restore(f)
 		return id
 	},
+}
+
+func (e *env) mkdir(parent cluster.Ino, name string) cluster.Ino {
+	e.do(volume.Create{Dir: parent, Name: name, Type: cluster.TypeDirectory, Gen: 1})
+	return e.View().InodeBelow(parent, name)
+}
+
+func (e *env) class(ino cluster.Ino) cluster.Class {
+	a, _ := e.View().Inode(ino)
+	return a.Class
+}
+
+// TestMovedDataReachesItsClass gives /scratch/tree/sub/0, or its whole tree, a name in the root.
+func TestMovedDataReachesItsClass(t *testing.T) {
+	const root, files = cluster.RootIno, 300 // more than one step takes
+	type layout struct{ scratch, tree, sub, file cluster.Ino }
+	for name, c := range map[string]struct {
+		move  func(*env, layout)
+		moved int
+	}{
+		"rename": {func(e *env, l layout) { e.do(volume.Rename{FromDir: l.sub, FromName: "0", ToDir: root, ToName: "f"}) }, 1},
+		"link":   {func(e *env, l layout) { e.do(volume.Link{Ino: l.file, Dir: root, Name: "f"}) }, 1},
+		"restore": {func(e *env, l layout) {
+			e.do(volume.CreateSnapshot{Name: "s"})
+			e.restore(l.tree)
+		}, files},
+		"move of a tree": {func(e *env, l layout) { e.do(volume.MoveTree{Ino: l.tree, From: "/scratch/tree", To: "/tree"}) }, files},
+		"undo in place": {func(e *env, l layout) {
+			e.do(volume.RemoveTree{Dir: root, Name: "scratch", Ino: l.scratch, Path: "/scratch", Due: 1 << 60})
+			e.do(volume.UndoRemoval{Ino: l.scratch, Dir: root, Name: "scratch"})
+		}, 0},
+		"new name of scratch": {func(e *env, _ layout) {
+			e.do(volume.Rename{FromDir: root, FromName: "scratch", ToDir: root, ToName: "tmp"})
+		}, 0},
+		"tree whose files are renamed meanwhile": {func(e *env, l layout) {
+			e.do(volume.SetClass{Ino: l.sub, Class: safe})
+			e.do(volume.Rename{FromDir: l.scratch, FromName: "tree", ToDir: root, ToName: "tree"})
+			e.do(volume.StepAudit{Raises: true})
+			for i := range files {
+				e.do(volume.Rename{FromDir: l.sub, FromName: fmt.Sprint(i), ToDir: l.sub, ToName: fmt.Sprint("new", i)})
+			}
+		}, files},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newEnv(t)
+			e.settle()
+			l := layout{scratch: e.mkdir(root, "scratch")}
+			e.do(volume.SetClass{Ino: l.scratch, Class: scratch})
+			l.tree = e.mkdir(l.scratch, "tree")
+			l.sub = e.mkdir(l.tree, "sub")
+			var blobs []cluster.BlobID
+			for i := range files {
+				e.do(volume.Create{Dir: l.sub, Name: fmt.Sprint(i), Type: cluster.TypeRegular, Gen: 1})
+				blobs = append(blobs, e.write(e.View().InodeBelow(l.sub, fmt.Sprint(i))))
+			}
+			l.file = e.View().InodeBelow(l.sub, "0")
+			c.move(e, l)
+			if e.View().Raising() != (c.moved > 0) {
+				t.Errorf("health learns of moved files: %v", e.View().Raising())
+			}
+			e.settle()
+			for i, id := range blobs {
+				if copies := e.blob(id).Set; (copies == 3) != (i < c.moved) {
+					t.Fatalf("file %d has %d copies", i, copies)
+				}
+			}
+			if e.View().Raising() || e.class(l.scratch) != scratch {
+				t.Errorf("the queue is not empty, or scratch has the class %+v", e.class(l.scratch))
+			}
+		})
+	}
+}
+
+// TestMoveNeverLowersRedundancy moves a file between classes.
+func TestMoveNeverLowersRedundancy(t *testing.T) {
+	coded := func(copies, parity uint8) cluster.Class {
+		return cluster.Class{Copies: copies, Code: cluster.Code{K: 4, M: parity}}
+	}
+	for _, c := range []struct{ file, dir, want cluster.Class }{
+		{safe, scratch, safe},
+		{safe, coded(3, 2), safe},
+		{scratch, coded(3, 2), coded(3, 2)},
+		{coded(3, 1), safe, safe},
+		{coded(2, 3), safe, coded(3, 3)},
+		{cluster.Class{Copies: 1, Disk: cluster.SSD, Consistency: cluster.Relaxed}, safe, cluster.Class{Copies: 3, Consistency: cluster.Relaxed}},
+	} {
+		e := newEnv(t)
+		e.settle()
+		dir := e.mkdir(cluster.RootIno, "dir")
+		e.do(volume.SetClass{Ino: dir, Class: c.dir})
+		f := e.create("f", c.file)
+		e.do(volume.Rename{FromDir: cluster.RootIno, FromName: "f", ToDir: dir, ToName: "f"})
+		if got := e.class(f); got != c.want {
+			t.Errorf("%+v in %+v: got %+v", c.file, c.dir, got)
+		}
+	}
 }
 
 func TestDataReachesItsClass(t *testing.T) {

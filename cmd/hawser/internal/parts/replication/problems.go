@@ -41,6 +41,8 @@ func (v Volume) Problems() (list problem.List) {
 	}
 	if weak, more := v.weakBlobs(); len(weak) > 0 {
 		add(problem.UnderReplicated, "%s of data is under-replicated until it is rewritten for the class of its files: see `hawser jobs`", size(weak, more))
+	} else if v.live() && v.View().Raising() {
+		add(problem.UnderReplicated, "moved files are under-replicated until they are rewritten for the class of their directory: see `hawser jobs`")
 	}
 	if v.live() {
 		v.checkLosses(add)

@@ -78,3 +78,6 @@ func (e Errno) Err() error {
 	}
 	return e
 }
+
+// IsRefusal reports whether e is the file system's answer to a request, and not a fault of the cluster.
+func (e Errno) IsRefusal() bool { return e != OK && e != EIO && e < EFENCED }

@@ -44,7 +44,7 @@ func TestPlainBackupsAreNamed(t *testing.T) {
 	}
 }
 
-// TestCancelRestoreOfATree stops a restore that exceeds a quota. The schedule and the record of a
+// TestCancelRestoreOfATree dismisses a restore that has exceeded a quota and freed its copy. The schedule and the record of a
 // finished restore, which lifecycle rules need, must stay.
 func TestCancelRestoreOfATree(t *testing.T) {
 	t.Parallel()
@@ -55,16 +55,17 @@ func TestCancelRestoreOfATree(t *testing.T) {
 	f.awaits("quota list", "ok")
 	f.says("backup create /main " + dest + " --every 1h")
 	f.says("backup restore "+dest+" /main/finished --path /main/tree", "restored /main/finished")
-	f.says("backup restore " + dest + " /main/small/tree --path /main/tree --no-wait")
-	f.awaits("backup status", "quota exceeded")
+	f.fails("backup restore "+dest+" /main/small/tree --path /main/tree", "quota exceeded", "!goes on")
+	f.lists("find /main/small --relative", ".")
+	f.says("rm list", "!hawser-restore")
 
 	f.says("backup cancel "+dest+" --job extract", "stopped the extract job for /main/small/tree\n", "!/main/finished")
 	f.says("backup status", "every 1h")
-	f.says("jobs", "extract /main/finished", "cancelled")
+	f.says("jobs", "extract /main/finished", "!/main/small")
 }
 
 func TestRetryingRestoreSaysHowToStopIt(t *testing.T) {
-	j := api.BackupJob{Type: backup.TypeExtract, Location: "vault:main", State: backup.Retrying, Waiting: true, Error: "quota exceeded"}
+	j := api.BackupJob{Type: backup.TypeExtract, Location: "vault:main", State: backup.Retrying, Waiting: true, Error: "try again later"}
 	err := backupFailure(j)
 	if err == nil || !strings.Contains(err.Error(), "`hawser backup cancel vault:main --job extract`") {
 		t.Errorf("got %v, want the command that stops only the restore", err)

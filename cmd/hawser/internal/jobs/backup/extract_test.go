@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -201,6 +202,58 @@ func TestExtractBelowEachChildQuota(t *testing.T) {
 	if err := d.attempt(t.Context(), TypeExtract); !errors.Is(err, cluster.EDQUOT) {
 		t.Errorf("beyond the parent's limit: got %v, want EDQUOT", err)
 	}
+	d.wantNoCopy()
+}
+
+// wantNoCopy checks that the extraction has failed for good, and has left nothing.
+func (s *site) wantNoCopy() {
+	s.t.Helper()
+	top, _ := s.View().Inode(root)
+	entries := 0
+	s.View().ReadDir(root, 0, func(*volume.Dirent) bool { entries++; return true })
+	if st := s.status(TypeExtract); st.State != Failed || st.Staging != "" || entries > 0 || len(s.View().Removals()) > 0 {
+		s.t.Errorf("the job is %+v, and has left %d entries in %+v and the removals %v", st, entries, top, s.View().Removals())
+	}
+}
+
+func TestExtractRetriesAnOutage(t *testing.T) {
+	s := newSource(t)
+	s.file("f", 200<<10)
+	s.backUp()
+	d := s.second()
+	must(0, d.beginExtract(Options{}, "/", "copy"))
+	writer := d.Writer
+	d.Writer = unavailable{writer}
+	if err := d.attempt(t.Context(), TypeExtract); !errors.Is(err, cluster.EAGAIN) || d.status(TypeExtract).State != Retrying {
+		t.Errorf("got %v, and the job %+v", err, d.status(TypeExtract))
+	}
+	d.Writer = writer
+	d.finish(TypeExtract)
+	d.wantCopy("copy", s.subtree("/"))
+}
+
+// unavailable is a Writer whose disks do not answer.
+type unavailable struct{ Writer }
+
+func (unavailable) PutData(context.Context, cluster.Class, cluster.Ino, uint64, [][]byte) (volume.NewBlob, error) {
+	return volume.NewBlob{}, cluster.EAGAIN
+}
+
+// TestExtractLargeAttributes checks that no command takes all the attributes of a small file that has the most.
+func TestExtractLargeAttributes(t *testing.T) {
+	s := newSource(t).withoutCheckpoints()
+	labelled := s.file("labelled", 5000)
+	for i := range 16 {
+		s.do(volume.SetXattr{Ino: labelled, Name: fmt.Sprint(i), Value: make([]byte, 60<<10)})
+	}
+	s.file("other", 5)
+	s.backUp()
+	d := s.second()
+	must(0, d.beginExtract(Options{}, "/", "copy"))
+	if d.runUntil(TypeExtract, func(b fsm.Body) bool { return len(b.AppendTo(nil)) > 512<<10 }) {
+		t.Error("one command has all the attributes")
+	}
+	d.wantCopy("copy", s.subtree("/"))
 }
 
 func TestExtractReportsGaps(t *testing.T) {
@@ -219,6 +272,7 @@ func TestExtractReportsGaps(t *testing.T) {
 	d = s.second()
 	must(0, d.beginExtract(Options{}, "/", "all"))
 	wantError(t, d.attempt(t.Context(), TypeExtract), "--partial")
+	d.wantNoCopy()
 	must(0, d.beginExtract(Options{Partial: true}, "/", "all"))
 	d.finish(TypeExtract)
 	st := d.status(TypeExtract)

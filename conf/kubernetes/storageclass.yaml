@@ -16,4 +16,5 @@ parameters:
 reclaimPolicy: Delete
 # The driver would report an expansion as done without changing the quota.
 allowVolumeExpansion: false
-mountOptions: [nfsvers=4.2, hard, nconnect=8, lookupcache=positive]
+# From 10 Gbit/s, add nconnect=8, which needs Linux 5.3 or RHEL 8.3 on every node.
+mountOptions: [hard, lookupcache=positive]

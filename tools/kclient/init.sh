@@ -22,6 +22,9 @@ none /mnt/host hostfs X-mount.mkdir,ro
 none /run/kmod/lib/modules/$release hostfs X-mount.mkdir,ro,$k_modules" >/run/fstab
 mount --all --fstab /run/fstab
 mkdir /mnt/nfs
+# An old kernel comes with the mount helper of its system.
+helper=/mnt/host${k_modules%/usr/lib/uml/modules/*}/sbin/mount.nfs
+[ "$helper" = /mnt/host/sbin/mount.nfs ] || [ ! -e "$helper" ] || mount --bind "$helper" /sbin/mount.nfs
 modprobe -q -d /run/kmod -a nfsv4 nfsv3
 # The kernel loads further modules on demand, such as ciphers.
 printf '#!/bin/sh\nexec modprobe -d /run/kmod "$@"\n' >/run/modprobe

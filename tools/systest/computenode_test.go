@@ -31,7 +31,7 @@ const writableEtc = "mkdir /tmp/etc /tmp/etc.work; mount -t overlay -o lowerdir=
 // The function prolog runs the prologue for a job id and a comment as slurmd does: with no other variables than
 // Slurm's, until its output ends, and in a process group that is then killed.
 const computeNodeSetup = writableEtc + `
-	mkdir -p /etc/slurm /etc/udev/rules.d; printf 'root:x:0:0::/root:/bin/sh\nana:x:1001:1001::/home/ana:/bin/sh\n' >/etc/passwd
+	mkdir -p /etc/slurm; printf 'root:x:0:0::/root:/bin/sh\nana:x:1001:1001::/home/ana:/bin/sh\n' >/etc/passwd
 	printf '#!/bin/sh\ncat >/tmp/$2.part; mv /tmp/$2.part /tmp/$2\n' >/tmp/logger; chmod +x /tmp/logger
 	mount --bind /tmp/logger /usr/bin/logger
 	prolog() {
@@ -53,7 +53,7 @@ func checkComputeNode(t *testing.T, k *client) {
 	script := "modprobe -q -d /run/kmod -a overlay autofs4 || true # they may be built in\n" +
 		computeNodeSetup + computeNodeFiles(t) + `
 		set -x; chmod +x /etc/slurm/hawser-warm
-		mount /mnt; grep '^hawser:/main /mnt nfs4 .*vers=4.2.*,hard,.*nconnect=8.*lookupcache=pos' /proc/mounts
+		mount /mnt; grep '^hawser:/main /mnt nfs4 .*vers=4.2.*,hard,.*lookupcache=pos' /proc/mounts
 
 		prolog 1 warm=/mnt/projects/climate; logged 1 '^files 2 '; logged 1 '^failed_nodes 0 '
 		prolog 2 warm=/mnt/home/ben; logged 2 'Permission denied'

@@ -29,7 +29,7 @@ func recipeInput(t *testing.T, path string) string {
 }
 
 // TestRecipeForReadAhead measures what a client's read-ahead gains and costs. It then starts udev on the
-// client, and checks that each set-up of the manual gives new mounts the promised value.
+// client, and checks that the manual's rule gives new mounts the promised value.
 func TestRecipeForReadAhead(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -51,27 +51,21 @@ func TestRecipeForReadAhead(t *testing.T) {
 		for name in udevadm systemd-udevd; do ln -s ` + udevadm + ` /tmp/bin/$name; done
 		systemd-udevd --daemon
 		gets vers=4.2 128`)
-	setUp := manualBlock(t, "nfs.md", "nfsconf")
+	setUp := manualBlock(t, "nfs.md", "udevadm control")
 	manualBlock(t, "../README.md", setUp)
-	run(setUp)
-	// On a busy machine, nfsrahead can miss a mount, as the manual says.
-	for _, options := range []string{"vers=4.2", "vers=3,nolock,port=2049,mountport=2049,tcp"} {
-		testtier.Retry(t, "nfsrahead to set the read-ahead", func() error {
-			_, err := k.try(recipeLimit, shell+"umount -q /mnt/nfs || true; gets "+options+" 4096")
-			return err
-		})
-	}
+	manualBlock(t, "install.md", setUp)
 	const private = `unshare --mount sh -ec "mount -t nfs4 $server:/main /mnt/nfs; udevadm settle; cat /sys/class/bdi/0:*/read_ahead_kb"`
-	run("is $(" + private + ") 128")
 
-	// The manual's own rule must override nfsrahead, cover the mounts that nfsrahead misses, and work alone.
-	run("mkdir -p /etc/slurm /etc/auto.master.d\n" + computeNodeFiles(t) + `
-		nfsconf --unset nfsrahead default; udevadm control --reload
+	// The rule must work beside that of nfsrahead and alone, and must not lower a larger value.
+	run(setUp + `
 		gets vers=4.2 4096
 		is $(` + private + `) 4096
 		ln -s /dev/null /etc/udev/rules.d/99-nfs.rules; udevadm control --reload
 		gets vers=3,nolock,port=2049,mountport=2049,tcp 4096
-		tc qdisc add dev vec0 root netem delay 400ms; gets vers=4.2 4096; tc qdisc del dev vec0 root`)
+		tc qdisc add dev vec0 root netem delay 400ms; gets vers=4.2 4096; tc qdisc del dev vec0 root
+		echo 'SUBSYSTEM=="bdi", ATTR{read_ahead_kb}="15360"' >/etc/udev/rules.d/10-old.rules; udevadm control --reload
+		gets vers=4.2 15360
+		rm /etc/udev/rules.d/10-old.rules; udevadm control --reload`)
 
 	random := strings.NewReplacer("ADDRESS", server, "/random", "/mnt/random").Replace(manualBlock(t, "nfs.md", "nosharecache"))
 	run("mount -t nfs4 -o ro $server:/main /mnt/nfs\n" + random + `is "$(ahead /mnt/nfs) $(ahead /mnt/random)" "4096 128"`)

@@ -26,9 +26,16 @@ func TestMountOptions(t *testing.T) {
 		{false, true, []string{"noatime,nfsvers=4.1", "rw"}, unix.MS_RDONLY | unix.MS_NOATIME, "hard,nconnect=8,nosharecache,lookupcache=positive,vers=4.1"},
 		{true, false, []string{"rw", "fsc"}, unix.MS_RDONLY, "hard,nconnect=8,nosharecache,nocto,actimeo=3600,fsc,vers=4.2"},
 	} {
-		if flags, options := mountOptions(x.static, x.readOnly, x.given); flags != x.flags || options != x.options {
+		if flags, options := mountOptions(x.static, x.readOnly, x.given, true); flags != x.flags || options != x.options {
 			t.Errorf("%+v: got %#x and %s", x, flags, options)
 		}
+	}
+}
+
+func TestMountOptionsOfOldKernel(t *testing.T) {
+	const want = "hard,nosharecache,lookupcache=positive,vers=4.2"
+	if _, got := mountOptions(false, false, nil, false); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
@@ -48,7 +55,7 @@ func TestMountOptionsOfMountCommand(t *testing.T) {
 		"noatime,strictatime":      {unix.MS_STRICTATIME, "vers=4.2"},
 		"nofail,auto,x-systemd.automount,comment=a,bg,retry=2,soft": {0, "soft,vers=4.2"},
 	} {
-		flags, options := mountOptions(false, false, []string{given})
+		flags, options := mountOptions(false, false, []string{given}, true)
 		if flags != want.flags || options != "hard,nconnect=8,nosharecache,lookupcache=positive,"+want.options {
 			t.Errorf("%s: got %#x and %s", given, flags, options)
 		}

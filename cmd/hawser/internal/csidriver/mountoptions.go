@@ -53,10 +53,13 @@ func splitOptions(given []string) []string {
 // mountOptions returns the arguments of mount(2): the options of docs/training.md, overridden by
 // the given ones, which mean what they do to mount(8). With nosharecache, each volume has its own
 // options and read-ahead.
-func mountOptions(static, readOnly bool, given []string) (flags uintptr, options string) {
+func mountOptions(static, readOnly bool, given []string, knowsNconnect bool) (flags uintptr, options string) {
 	list := []string{"hard", "nconnect=8", "nosharecache", "lookupcache=positive"}
 	if static {
 		list = []string{"hard", "nconnect=8", "nosharecache", "nocto", "actimeo=3600"}
+	}
+	if !knowsNconnect {
+		list = slices.DeleteFunc(list, func(option string) bool { return option == "nconnect=8" })
 	}
 	if static || readOnly {
 		flags = unix.MS_RDONLY

@@ -122,7 +122,7 @@ func (n *Node) mount(req *csi.NodeStageVolumeRequest) error {
 		return err
 	}
 	given := req.VolumeCapability.GetMount().MountFlags
-	flags, options := mountOptions(isStatic(req.VolumeId), req.PublishContext[readOnlyKey] == "true", given)
+	flags, options := mountOptions(isStatic(req.VolumeId), req.PublishContext[readOnlyKey] == "true", given, mounts.KnowsNconnect())
 	servers, taken := orderServers(strings.Split(req.PublishContext[serversKey], ","), usesRDMA(given), table)
 	preferAnswering(servers[:len(servers)-len(taken)], func(server string) bool { return answersNFS(net.JoinHostPort(server, "2049"), probeTimeout) })
 	// The loop outlasts the call, which the kubelet ends after two minutes. Its next call finds the mount.

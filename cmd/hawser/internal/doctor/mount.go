@@ -33,7 +33,7 @@ func Mount(ctx context.Context, path string) Report {
 		f.add(Error, "mount", "%s is on %s, not NFS", path, m.Type).fix(remedy)
 	default:
 		f.add(OK, "mount", "%s is %s, with NFSv%s", m.Point, m.Source, m.Options["vers"])
-		return report(f, checkMountedServer(ctx, m), reviewSafety(m), reviewSpeed(m), checkReadAhead("/sys/class/bdi/"+m.Device+"/read_ahead_kb"))
+		return report(f, checkMountedServer(ctx, m), reviewSafety(m), reviewSpeed(m, mounts.KnowsNconnect()), checkReadAhead("/sys/class/bdi/"+m.Device+"/read_ahead_kb"))
 	}
 	return report(f)
 }
@@ -75,7 +75,7 @@ func reviewSafety(m mounts.Mount) (f findings) {
 	return f.orOK("options", "no option endangers data")
 }
 
-func reviewSpeed(m mounts.Mount) (f findings) {
+func reviewSpeed(m mounts.Mount, knowsNconnect bool) (f findings) {
 	switch {
 	case m.Has("noac"), m.Has("sync"):
 		f.add(Warning, "options", "every write waits for the server").fix("remove sync and noac: safety needs neither")
@@ -89,9 +89,9 @@ func reviewSpeed(m mounts.Mount) (f findings) {
 		}
 	}
 	if v := m.Options["vers"]; v == "4.0" || v == "3" && !m.Has("ro") {
-		f.add(Note, "options", "NFSv%s gets neither pNFS nor delegations", v).fix("mount with vers=4.2")
+		f.add(Note, "options", "NFSv%s gets neither pNFS nor delegations", v).fix("mount with vers=4.1 or 4.2")
 	}
-	if !m.Has("nconnect") {
+	if knowsNconnect && !m.Has("nconnect") {
 		f.add(Note, "options", "the mount has one connection").fix("from about 10 Gbit/s, add nconnect=8; unmount every mount of this address first")
 	}
 	switch {
@@ -110,8 +110,7 @@ func checkReadAhead(file string) (f findings) {
 		f.add(Note, "read-ahead", "not checked: %v", err)
 	case kb < advisedReadAheadKB:
 		f.add(Note, "read-ahead", "%d KiB suits random access to mapped files, but slows streams and the loading of models", kb).
-			fix("for later mounts, run `nfsconf --set nfsrahead default %[1]d`, or use the udev rule in docs/nfs.md#read-ahead if that has no effect; "+
-				"for this mount: echo %[1]d > %[2]s", advisedReadAheadKB, file)
+			fix("for later mounts, add the udev rule in docs/nfs.md#mounting; for this mount: echo %d > %s", advisedReadAheadKB, file)
 	case kb > advisedReadAheadKB:
 		f.add(Note, "read-ahead", "%d KiB suits streams over pNFS, but one random page of a mapped file also fetches that much", kb).
 			fix("for random access, use MADV_RANDOM or a second mount: see docs/nfs.md#random-access")

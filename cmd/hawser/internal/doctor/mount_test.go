@@ -29,19 +29,24 @@ func TestMountOptions(t *testing.T) {
 		tuned + ",acregmax=0":       {"warning actimeo=0"},
 		tuned + ",rsize=32768":      {"warning remove rsize"},
 		tuned + ",wsize=32768":      {"warning remove wsize"},
-		tuned + ",vers=4.0":         {"note vers=4.2"},
+		tuned + ",vers=4.0":         {"note vers=4.1 or 4.2"},
 	} {
 		t.Run(options, func(t *testing.T) {
 			m := mounts.Parse("2 1 0:50 / /mnt rw shared:1 - nfs4 s:/main " + base + options)["/mnt"]
-			expect(t, slices.Concat(reviewSafety(m), reviewSpeed(m)), want...)
+			expect(t, slices.Concat(reviewSafety(m), reviewSpeed(m, true)), want...)
 		})
 	}
+}
+
+func TestOldKernelGetsNoAdviceOfNconnect(t *testing.T) {
+	m := mounts.Parse("2 1 0:50 / /mnt rw - nfs4 s:/main rw,vers=4.1")["/mnt"]
+	expect(t, reviewSpeed(m, false), "note lookupcache=positive")
 }
 
 func TestReadAhead(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "kb")
 	for text, want := range map[string][]string{
-		"128\n":   {"note nfsconf --set nfsrahead default 4096"},
+		"128\n":   {"note udev rule"},
 		"1024\n":  {"note echo 4096 > " + file},
 		"4096\n":  nil,
 		"16384\n": {"note MADV_RANDOM"},

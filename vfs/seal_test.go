@@ -247,8 +247,12 @@ type sealWatcher struct {
 
 func (w *sealWatcher) Unsealing(vfs.SealID) int { return int(w.outstanding.Load()) }
 
+func (*sealWatcher) Serves() (cluster.IdentityID, uint32) { return 3, 7 }
+
+func (*recallRecorder) Serves() (cluster.IdentityID, uint32) { return 1, 1 }
+
 func TestUnsealWaitsForDelegations(t *testing.T) {
-	for _, end := range []string{"return", "handoff", "failover"} {
+	for _, end := range []string{"return", "handoff", "successor", "early successor", "failover"} {
 		t.Run(end, func(t *testing.T) {
 			testSeal(t, 20*time.Second, func(t *testing.T, e *sealEnv) {
 				w := &sealWatcher{}
@@ -266,7 +270,15 @@ func TestUnsealWaitsForDelegations(t *testing.T) {
 					w.outstanding.Store(0)
 				case "handoff":
 					cancel()
+					e.b.Succeeded(3, 7) // the watcher's own epoch
+					e.b.Succeeded(4, 8)
 					e.after(19*time.Second, volume.Unsealing)
+				case "successor":
+					cancel()
+					e.b.Succeeded(3, 8)
+				case "early successor":
+					e.b.Succeeded(3, 8)
+					cancel()
 				case "failover":
 					e.loseFollower()
 					e.after(23*time.Second, volume.Unsealing)

@@ -1,5 +1,7 @@
 package vfs
 
+import "github.com/hawserfs/hawser/cluster"
+
 // A SealID names one sealing of one directory tree. It is never reused.
 type SealID struct {
 	Volume VolumeID
@@ -22,4 +24,6 @@ type SealWatcher interface {
 	// stopped returning id, and repeatedly until it returns 0. The tree stays immutable
 	// until then.
 	Unsealing(id SealID) (outstanding int)
+	// Serves returns the identity whose clients get the delegations, and its epoch.
+	Serves() (cluster.IdentityID, uint32)
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawserfs/hawser/cluster"
 )
 
 // A watchList holds the watchers of a System.
@@ -14,7 +16,32 @@ type watchList struct {
 	mu   sync.RWMutex // held for reading while watchers are called
 	list []*Watcher
 
-	sealWatcherLeft time.Time // when a SealWatcher was last cancelled
+	departures map[cluster.IdentityID]departure
+}
+
+// A departure describes the cancelled SealWatchers of an identity, whose delegations this node can no longer recall.
+type departure struct {
+	at        time.Time // when the last one was cancelled
+	epoch     uint32    // the highest of their epochs
+	successor uint32    // the highest epoch that was passed to Succeeded
+}
+
+// changeDeparture updates the departure of an identity. l.mu is held.
+func (l *watchList) changeDeparture(id cluster.IdentityID, change func(*departure)) {
+	if l.departures == nil {
+		l.departures = map[cluster.IdentityID]departure{}
+	}
+	d := l.departures[id]
+	change(&d)
+	l.departures[id] = d
+}
+
+// Succeeded reports that the front-end of an identity in an epoch can recall all delegations that its clients
+// still use. An unseal then no longer waits for those that were granted here in earlier epochs to expire.
+func (s *System) Succeeded(id cluster.IdentityID, epoch uint32) {
+	s.watchers.mu.Lock()
+	defer s.watchers.mu.Unlock()
+	s.watchers.changeDeparture(id, func(d *departure) { d.successor = max(d.successor, epoch) })
 }
 
 // Watch implements FS.
@@ -31,8 +58,9 @@ func (s *System) Watch(w Watcher) (cancel func()) {
 		s.watchers.mu.Lock()
 		defer s.watchers.mu.Unlock()
 		s.watchers.list = slices.DeleteFunc(s.watchers.list, func(o *Watcher) bool { return o == p })
-		if _, ok := w.(SealWatcher); ok {
-			s.watchers.sealWatcherLeft = time.Now()
+		if granter, ok := w.(SealWatcher); ok {
+			id, epoch := granter.Serves()
+			s.watchers.changeDeparture(id, func(d *departure) { d.at, d.epoch = time.Now(), max(d.epoch, epoch) })
 		}
 		if changes {
 			s.watchers.changes.Add(-1)
@@ -66,7 +94,7 @@ func (l *watchList) each(fn func(Watcher)) {
 }
 
 // recalled recalls the delegations granted under id and reports whether all are gone.
-// Those of a watcher that has left last for a client lease.
+// Those of a watcher that has left last for a client lease, or until it has a successor.
 func (l *watchList) recalled(id SealID, clientLease time.Duration) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -76,5 +104,10 @@ func (l *watchList) recalled(id SealID, clientLease time.Duration) bool {
 			outstanding += w.Unsealing(id)
 		}
 	}
-	return outstanding == 0 && time.Since(l.sealWatcherLeft) >= clientLease
+	for _, d := range l.departures {
+		if d.successor <= d.epoch && time.Since(d.at) < clientLease {
+			return false
+		}
+	}
+	return outstanding == 0
 }

@@ -26,10 +26,11 @@ type rig struct {
 
 	silent map[string]chan struct{} // by callback; Notify waits until the channel is closed
 
-	mu          sync.Mutex
-	held        bool
-	unreachable string // a callback
-	notified    map[string]int
+	mu             sync.Mutex
+	held           bool
+	unreachable    string // a callback
+	unreachableErr error
+	notified       map[string]int
 }
 
 func simulate(t *testing.T, test func(*rig)) {
@@ -78,7 +79,7 @@ func (r *rig) Notify(_ context.Context, callback string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if callback == r.unreachable {
-		return ErrUnreachable
+		return r.unreachableErr
 	}
 	r.notified[callback]++
 	return nil
@@ -201,29 +202,42 @@ func TestDepartedWaitersTimeOutTogether(t *testing.T) {
 	})
 }
 
+// TestUnreachableWaiter has a waiter miss its turn. When its client is back, it is told nothing until the lock is free.
 func TestUnreachableWaiter(t *testing.T) {
 	simulate(t, func(r *rig) {
-		r.locked(func() { r.unreachable = "a" })
+		r.locked(func() { r.unreachable, r.unreachableErr = "a", errors.New("no path") })
 		r.enqueue(writer('a', 0), writer('b', 1))
 		r.release()
 		r.expect("b")
 		r.request(writer('b', 1), true)
 		time.Sleep(time.Minute)
 		r.locked(func() { r.unreachable = "" })
-		r.queues[0].Reconnected()
+		r.queues[0].Reconnected(r.Context(), 'a')
+		time.Sleep(2 * sweepEvery)
+		r.expect("")
+		r.release()
+		r.expect("a")
+	})
+}
+
+func TestNoticeIsRetriedOnRequest(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.locked(func() { r.unreachable, r.unreachableErr = "a", ErrUnreachable })
+		r.enqueue(writer('a', 0))
+		r.release()
+		r.locked(func() { r.unreachable = "" })
+		time.Sleep(sweepEvery)
 		r.expect("a")
 	})
 }
 
 func TestExpiry(t *testing.T) {
 	simulate(t, func(r *rig) {
-		r.locked(func() { r.unreachable = "b" })
 		r.enqueue(writer('a', 0))
-		r.queues[0].Wake([]string{"b"})
 		time.Sleep(time.Duration(lifetime))
 		r.expect("")
-		if got := r.queues[0].table.Len(); got != 2 {
-			r.Errorf("got %d waiters, want 2", got)
+		if got := r.queues[0].table.Len(); got != 1 {
+			r.Errorf("got %d waiters, want 1", got)
 		}
 		time.Sleep(sweepEvery)
 		r.expectEmpty()

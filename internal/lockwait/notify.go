@@ -103,12 +103,12 @@ type clientLines struct {
 }
 
 // admit reports whether the caller must start a sender for u. Otherwise a running sender gets u from next.
-// The share does not apply if the client is unknown, or if its line is full.
+// The share does not apply if the line is full.
 func (l *clientLines) admit(u update) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	line := l.waiting[u.Client]
-	if l.sending[u.Client] < clientShare || u.callbackOnly() || len(line) >= maxClientWaiters {
+	if l.sending[u.Client] < clientShare || len(line) >= maxClientWaiters {
 		l.sending[u.Client]++
 		return true
 	}
@@ -241,10 +241,7 @@ func (q *Queue) notify(ctx context.Context, u update) {
 			return nil // the client has retried meanwhile
 		}
 		e.wake = e.wake || errors.Is(err, ErrUnreachable)
-		switch {
-		case e.callbackOnly() && !e.wake:
-			t.remove(e)
-		case err != nil && e.status == active:
+		if err != nil && e.status == active {
 			return []update{t.set(e.Waiter, suspended).update}
 		}
 		return nil

@@ -13,7 +13,7 @@ import (
 // and an NFSv4.0 client's opens and closes can queue up behind its LOCK.
 const pollHold = 500 * time.Millisecond
 
-// ErrUnreachable is returned by Backend.Notify to have the notification retried later.
+// ErrUnreachable is returned by Backend.Notify to have the notification retried later, even if the lock is then taken.
 var ErrUnreachable = errors.New("the client has no callback path")
 
 // A Backend connects a Queue to the file system and to a protocol's clients.
@@ -227,25 +227,41 @@ func (q *Queue) Released(f File) {
 	}
 }
 
-// Wake has clients notified as soon as they are reachable, whether or not their locks
-// are free, so that they retry with the node that serves them after a failover.
-func (q *Queue) Wake(callbacks []string) {
-	t := q.table
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range callbacks {
-		if e := t.set(Waiter{Server: q.server, Callback: c}, suspended); e != nil {
-			e.wake = true
-		}
+// WakeAll calls Backend.Notify for all of the server's waiters, whether or not their locks are free.
+// It is for a protocol whose server tries the lock itself.
+func (q *Queue) WakeAll() {
+	q.table.mu.Lock()
+	defer q.table.mu.Unlock()
+	for w, e := range q.table.entries {
+		e.wake = e.wake || w.Server == q.server
 	}
 	q.wakeDue.Notify()
 }
 
-// WakeAll is Wake for all of the server's waiters.
-func (q *Queue) WakeAll() { q.Wake(q.table.Callbacks(q.server)) }
+// HasWaiters reports whether a client waits for a lock.
+func (q *Queue) HasWaiters(client uint64) bool {
+	q.table.mu.Lock()
+	defer q.table.mu.Unlock()
+	return q.table.clients[client] > 0
+}
 
-// Reconnected reports that a client's callback path is back. It does not block.
-func (q *Queue) Reconnected() { q.wakeDue.Notify() }
+// Reconnected reports that a client's callback path is back. Its waiters that may have missed a notice
+// get another when their locks are free.
+func (q *Queue) Reconnected(ctx context.Context, client uint64) {
+	if !q.HasWaiters(client) {
+		return
+	}
+	t := q.table
+	t.change(ctx, func() (updates []update) {
+		for w, e := range t.entries {
+			mayHaveMissed := e.status == suspended || e.notified
+			if w.Server == q.server && w.Client == client && mayHaveMissed {
+				updates = append(updates, t.set(w, active).update)
+			}
+		}
+		return updates
+	})
+}
 
 // schedule requires table.mu.
 func (q *Queue) schedule(f File) {

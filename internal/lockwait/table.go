@@ -12,6 +12,9 @@
 // A waiter holds others back only while the lock that it wants is free, and then for at
 // most turnTimeout. So the order adds no deadlock, and a waiter that has gone away needs
 // no cancellation.
+//
+// An NFSv4 waiter is notified only when its lock is free, or to confirm a deadlock. Some clients never pause
+// again after a notice; see Queue.Pace.
 package lockwait
 
 import (
@@ -79,10 +82,6 @@ type Waiter struct {
 	Start, End uint64
 	Exclusive  bool
 }
-
-// callbackOnly reports whether only Server and Callback are known, as for the waiters that Queue.Wake
-// adds. Such a waiter can be woken, but has no turn.
-func (w *Waiter) callbackOnly() bool { return w.File == File{} }
 
 func (w *Waiter) overlaps(o *Waiter) bool { return w.Start <= o.End && o.Start <= w.End }
 
@@ -158,19 +157,6 @@ func NewTable(now func() cluster.Time, broadcast Broadcast) *Table {
 // Len returns the number of waiters.
 func (t *Table) Len() int { return int(t.size.Load()) }
 
-// Callbacks returns the distinct callbacks of a server's waiters, sorted.
-func (t *Table) Callbacks(s Server) (all []string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for w := range t.entries {
-		if w.Server == s {
-			all = append(all, w.Callback)
-		}
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
-}
-
 // The methods below require t.mu.
 
 func (t *Table) stamp() cluster.Time {
@@ -233,9 +219,6 @@ func (t *Table) apply(u update) *entry {
 func (t *Table) insert(e *entry) {
 	t.entries[e.Waiter] = e
 	t.size.Add(1)
-	if e.callbackOnly() {
-		return
-	}
 	t.clients[e.Client]++
 	i, _ := slices.BinarySearchFunc(t.files[e.File], e, func(a, b *entry) int {
 		return cmp.Or(cmp.Compare(a.arrival, b.arrival), cmp.Compare(a.Client, b.Client))
@@ -246,9 +229,6 @@ func (t *Table) insert(e *entry) {
 func (t *Table) remove(e *entry) {
 	delete(t.entries, e.Waiter)
 	t.size.Add(-1)
-	if e.callbackOnly() {
-		return
-	}
 	if t.clients[e.Client]--; t.clients[e.Client] == 0 {
 		delete(t.clients, e.Client)
 	}

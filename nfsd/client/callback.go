@@ -21,6 +21,7 @@ type callbackService struct {
 	mu       sync.Mutex
 	sessions map[string]*[cbSlots]uint32 // the last sequence of each slot
 	waiting  map[lockKey]wait.Signal
+	summoned wait.Signal          // by CB_RECALL_SLOT
 	offloads map[Stateid]Offload  // results that Copying.Wait has not collected
 	ended    chan struct{}        // closed and replaced when offloads grows
 	executed map[proto.CBOp]int   // incremented before a callback's effect is visible
@@ -31,6 +32,7 @@ func newCallbackService() *callbackService {
 	return &callbackService{
 		sessions: make(map[string]*[cbSlots]uint32),
 		waiting:  make(map[lockKey]wait.Signal),
+		summoned: wait.NewSignal(),
 		offloads: make(map[Stateid]Offload),
 		ended:    make(chan struct{}),
 		executed: make(map[proto.CBOp]int),
@@ -108,6 +110,8 @@ func (s *callbackService) operation(d *xdr.Decoder, e *xdr.Encoder, first bool) 
 		st = s.sequence(d, e)
 	case op == proto.CBNotifyLock:
 		st = s.notifyLock(d)
+	case op == proto.CBRecallSlot:
+		st = s.recallSlot(d)
 	case op == proto.CBOffload:
 		st = s.offload(d)
 	case op == proto.CBRecall:
@@ -168,6 +172,16 @@ func (s *callbackService) notifyLock(d *xdr.Decoder) proto.Status {
 	if ch := s.waiting[lockKey{string(fh), string(owner)}]; ch != nil {
 		ch.Notify()
 	}
+	return proto.OK
+}
+
+// recallSlot is CB_RECALL_SLOT. The client keeps its slots, but makes a lock waiter send a request.
+func (s *callbackService) recallSlot(d *xdr.Decoder) proto.Status {
+	d.Uint32() // rsa_target_highest_slotid
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.executed[proto.CBRecallSlot]++
+	s.summoned.Notify()
 	return proto.OK
 }
 

@@ -49,10 +49,17 @@ type Options struct {
 	// Follows says that the caller follows volumes that move. Operations then return DELAY and GRACE,
 	// so that it can ask where their volume is.
 	Follows bool
+	// Linux, if set, is the kernel release that the client claims to be, for tests. Hawser delegates files only to
+	// recent ones. With CentOS7, the client also has that kernel's faults.
+	Linux string
 	// TLS requires RPC-with-TLS (RFC 9289) on every connection. Its ServerName
 	// defaults to the host of the server's address.
 	TLS *tls.Config
 }
+
+// CentOS7 is a value of Options.Linux. A report of revoked state then fails the request, because that kernel would lose
+// its locks, and LockWait never pauses after a notice.
+const CentOS7 = "3.10.0-1160.el7.x86_64"
 
 func (o *Options) defaults() {
 	switch {

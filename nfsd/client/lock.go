@@ -91,12 +91,17 @@ func (f *File) LockWait(ctx context.Context, owner string, l Range) error {
 	defer done()
 	t := time.NewTicker(pollLock)
 	defer t.Stop()
-	for {
+	for spins := false; ; {
 		if err := f.Lock(ctx, owner, want); !errors.Is(err, proto.ErrDenied) {
 			return err
 		}
+		if spins {
+			continue
+		}
 		select {
 		case <-told:
+			spins = f.c.opt.Linux == CentOS7
+		case <-f.c.cb.summoned:
 		case <-t.C:
 		case <-ctx.Done():
 			return ctx.Err()

@@ -65,7 +65,12 @@ func (c *Client) ExchangeID(ctx context.Context) (id uint64, sequence, flags uin
 	}
 	e.Uint32(wanted)
 	e.Uint32(proto.SP4None)
-	e.Uint32(0)
+	e.Bool(c.opt.Linux != "") // the length of eia_client_impl_id
+	if c.opt.Linux != "" {
+		e.String("kernel.org")
+		e.String("Linux " + c.opt.Linux)
+		e.FixedOpaque(make([]byte, 12)) // no date
+	}
 	r, err := c.rawRetry(ctx, ops)
 	if err != nil {
 		return 0, 0, 0, err
@@ -356,6 +361,9 @@ func (c *Client) checkSequence(d *xdr.Decoder, s *session, sl *slot) (flags uint
 	}
 	if string(id) != string(s.id[:]) || seq != sl.seq || slot != sl.id {
 		return 0, fmt.Errorf("nfs: request on slot %d, sequence %d got a reply for slot %d, sequence %d", sl.id, sl.seq, slot, seq)
+	}
+	if flags&proto.Seq4StatusRecallableStateRevoked != 0 && c.opt.Linux == CentOS7 {
+		return 0, errors.New("nfs: the server reports revoked state, so CentOS 7 gives up all its locks")
 	}
 	return flags, nil
 }

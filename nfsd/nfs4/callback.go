@@ -133,7 +133,7 @@ func (b *backChannel) bind(conn *oncrpc.Conn) {
 	b.mu.Unlock()
 	if !known {
 		conn.OnClose(func() { b.unbind(conn) })
-		b.p.waiters.Reconnected()
+		b.p.waiters.Reconnected(context.Background(), b.s.Client.ID)
 	}
 }
 

@@ -1,7 +1,10 @@
 package nfs4
 
 import (
+	"strings"
+
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/internal/parse"
 	"github.com/hawserfs/hawser/nfsd/proto"
 	"github.com/hawserfs/hawser/nfsd/state"
 	"github.com/hawserfs/hawser/vfs"
@@ -25,6 +28,13 @@ import (
 // The holder must flush when it closes the file, because space_limit is 0. The next opener, or a
 // reader that causes no recall, therefore sees the file as it was closed, and a client that
 // crashes loses no more data than it would without a delegation.
+
+// testsDelegations reports whether the implementation that EXCHANGE_ID names is known to keep its locks, and to
+// test its delegations, when it is told of revoked ones. See state.Client.MayHaveDelegations.
+func testsDelegations(implementation string) bool {
+	release, isLinux := strings.CutPrefix(implementation, "Linux ")
+	return isLinux && parse.LinuxSince(release, 5, 2)
+}
 
 // delegate grants a delegation if possible, and appends that part of OPEN's result (RFC 8881
 // §18.16.3).
@@ -129,7 +139,7 @@ func (c *compound) mayDelegate(a *openArgs, f vfs.File, attr *vfs.Attr) (why uin
 		return proto.WNDContention, false // the client is about to return one
 	case a.claim == proto.ClaimPrevious && c.mayAccess(f, a.access) != proto.OK:
 		return proto.WNDResource, false // a reclaim itself checks no permission
-	case c.replay, !c.mayNotify(), c.p.cfg.Moving(f.Volume), c.p.cfg.Grace():
+	case c.replay, !c.mayNotify(), !c.client.MayHaveDelegations(), c.p.cfg.Moving(f.Volume), c.p.cfg.Grace():
 		return proto.WNDResource, false
 	}
 	v, err := c.fs.Volume(&c.req, f)

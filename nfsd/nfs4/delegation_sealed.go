@@ -14,6 +14,15 @@ func (w watcher) Unsealing(id vfs.SealID) int {
 	return w.p.state.Unseal(id, w.p.cfg.Now())
 }
 
+// Serves returns the identity and its epoch.
+func (w watcher) Serves() (cluster.IdentityID, uint32) { return w.p.cfg.Identity, w.p.cfg.Epoch }
+
+// KnowsDelegations reports whether all clients have tested the delegations of earlier front-ends, so that this
+// Program can recall each one that is still in use.
+func (p *Program) KnowsDelegations() bool {
+	return !p.state.AnyHides(p.cfg.Now()) && !p.Lost() // LetGo drops the clients
+}
+
 // sealOf returns the seal under which f may be delegated.
 func (p *Program) sealOf(f vfs.File) (vfs.SealID, bool) {
 	if !p.cfg.DelegateSealed || f == vfs.Root {
@@ -48,7 +57,7 @@ func (c *compound) delegateOnly(a *openArgs, o *foundFile) bool {
 // client is shown, and may have been read before the seal.
 func (c *compound) offerSealed(f vfs.File, attr *vfs.Attr, seal vfs.SealID) *state.Delegation {
 	// Just after a failover, the client's delegations have not all been counted.
-	if c.replay || c.client.Hides(c.p.cfg.Now) || c.p.cfg.Moving(f.Volume) {
+	if c.replay || !c.client.MayHaveDelegations() || c.client.Hides(c.p.cfg.Now) || c.p.cfg.Moving(f.Volume) {
 		return nil
 	}
 	d := c.p.state.OfferSealed(c.client, f, c.scopeOf(f), attr, seal, c.req.Cred().UID, c.newSalt())

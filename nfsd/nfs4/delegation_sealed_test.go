@@ -285,6 +285,21 @@ func TestSealedFailover(t *testing.T) {
 			t.Error("a restored delegation was not recalled")
 		}
 	})
+	run("lone SEQUENCE", func(t *testing.T, x *sealedRig, file, _ state.Stateid) {
+		for range 3 {
+			if x.flags() != proto.Seq4StatusRecallableStateRevoked {
+				t.Fatal("the client is no longer told, although it may have ignored each reply")
+			}
+		}
+		x.wantStatus(file, proto.OK)
+		if x.flags() != 0 || x.r.p.KnowsDelegations() {
+			t.Error("a client that is testing its delegations is told again, or counts as having finished")
+		}
+		x.live(8 * time.Second)
+		if !x.r.p.KnowsDelegations() {
+			t.Error("the client's tests never end")
+		}
+	})
 	run("unsealed", func(_ *testing.T, x *sealedRig, file, _ state.Stateid) {
 		x.unseal(1) // the client has not been notified
 		x.wantStatus(file, proto.ErrDelegRevoked)
@@ -326,5 +341,45 @@ func TestSealedFailover(t *testing.T) {
 		x.ends(proto.ErrDelay, testStateids(file))
 		x.live(x.r.p.cfg.Lease)
 		x.wantStatus(file, proto.ErrDelegRevoked)
+	})
+}
+
+// TestOldClientsGetNoDelegations checks that a client that would mishandle the notice after a failover has no reason to
+// get it. The next front-end must know the difference too.
+func TestOldClientsGetNoDelegations(t *testing.T) {
+	for name := range oldClients {
+		bubble.Run(t, name, func(t *testing.T) {
+			x := newSealedRig(t, 1, 3)
+			x.sess, x.cb = x.r.another(name)
+			for range 2 {
+				x.ends(proto.OK, putfh(x.dir), getattr(proto.AttrChange))
+				x.delegateDir(proto.GDDUnavail)
+				if x.openXor(0).kind == proto.OpenDelegateRead {
+					t.Fatal("a sealed file is delegated")
+				}
+				x.failover(t)
+				if flags := x.flags(); flags != 0 {
+					t.Fatalf("got the flags %#x after a failover", flags)
+				}
+			}
+		})
+		bubble.Run(t, name+", relaxed", func(t *testing.T) {
+			r, _, _, root, _ := delegRig(t, func(c *Config) { c.DelegateWrite = true })
+			s, _ := r.another(name)
+			for _, how := range []openHow{{name: "f", access: toRead}, {name: "new", create: true, access: proto.ShareAccessBoth}} {
+				if d, st := s.openFor(root, how); st != proto.OK || d.sid != (state.Stateid{}) {
+					t.Errorf("%s: got %v and %+v, want no delegation", how.name, st, d)
+				}
+			}
+		})
+	}
+}
+
+func TestFirstDelegationAfterFailover(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		x := newSealedRig(t, 1, 3)
+		x.failover(t)
+		x.flags() // the first request may be a repetition, which gets no delegation
+		x.mustDelegate(x.dir, "0", x.fhs[0])
 	})
 }

@@ -17,7 +17,7 @@ func (p *Program) Quiesce(ctx context.Context) error {
 	p.gate.Pause()
 	err := p.gate.Drain(ctx)
 	if err == nil {
-		p.waiters.WakeAll() // their retries go to the next front-end
+		p.summonWaiters(context.WithoutCancel(ctx))
 		p.leaving.start(p.fs, leaver{p})
 	}
 	return err

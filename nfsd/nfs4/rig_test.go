@@ -210,14 +210,31 @@ type sess struct {
 }
 
 func exchangeID(owner string, verifier uint64, flags uint32) op {
+	implementation, isOld := oldClients[owner]
+	if !isOld {
+		implementation = "Linux 6.1.0 #1 SMP x86_64"
+	}
 	return func(e *xdr.Encoder) {
 		e.Uint32(uint32(proto.OpExchangeID))
 		e.Uint64(verifier)
 		e.String(owner)
 		e.Uint32(flags)
 		e.Uint32(proto.SP4None)
-		e.Uint32(0)
+		e.Bool(implementation != "")
+		if implementation != "" {
+			e.String("kernel.org")
+			e.String(implementation)
+			e.FixedOpaque(make([]byte, 12))
+		}
 	}
+}
+
+// oldClients maps the names of some clients to the implementations that their EXCHANGE_ID names.
+var oldClients = map[string]string{
+	"Linux NFSv4.1 centos7": "Linux 3.10.0-1160.el7.x86_64 #1 SMP x86_64",
+	"Linux NFSv4.2 bionic":  "Linux 4.15.0-213-generic #224-Ubuntu SMP x86_64",
+	"Linux NFSv4.2 unnamed": "",
+	"freebsd":               "FreeBSD 14.1-RELEASE",
 }
 
 type fore struct{ size, cached, ops, slots uint32 }

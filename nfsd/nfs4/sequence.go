@@ -52,6 +52,9 @@ func (c *compound) sequence() (st proto.Status, again bool) {
 	flags := channelOf(s).status()
 	if c.client.Revoked() {
 		flags |= c.p.state.Revoked(s, slot, seq, c.p.cfg.Now())
+		if c.ops == 1 {
+			c.p.state.Renewing(s, slot)
+		}
 	}
 	c.statusFlags, c.statusFlagsAt = flags, c.e.Reserve32()
 	c.e.PutUint32At(c.statusFlagsAt, flags)

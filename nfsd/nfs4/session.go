@@ -52,7 +52,7 @@ func (c *compound) exchangeID() proto.Status {
 	}
 	for range c.d.Count(1, 4) { // eia_client_impl_id
 		c.d.Opaque(proto.OpaqueLimit)
-		c.d.Opaque(proto.OpaqueLimit)
+		a.TestsDelegations = testsDelegations(string(c.d.Opaque(proto.OpaqueLimit)))
 		c.d.Uint64()
 		c.d.Uint32()
 	}
@@ -334,7 +334,7 @@ func (c *compound) reclaimComplete() proto.Status {
 
 // testStateid is TEST_STATEID (RFC 8881 §18.48).
 func (c *compound) testStateid() proto.Status {
-	c.p.state.Recovering(c.session, c.slot)
+	c.p.state.Recovering(c.session, c.slot, c.p.cfg.Now())
 	n := c.d.Count(maxTest, 16)
 	if c.d.Err() != nil {
 		return proto.ErrBadxdr

@@ -2,7 +2,6 @@ package nfs4
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -108,20 +107,17 @@ func decodeNotifyLock(d *xdr.Decoder) notifyLockArgs {
 	return notifyLockArgs{d.Opaque(vfs.MaxHandle), d.Uint64(), string(d.Opaque(proto.OpaqueLimit))}
 }
 
-// Waited passes in the lock waiters of the identity's previous front-end: their callbacks
-// (lockwait.Table.Callbacks), concatenated. Each is asked to retry once its client has a back
-// channel here. Waited may be repeated. It returns an error if part of the list is malformed.
-func (p *Program) Waited(list []byte) error {
-	var callbacks []string
-	d := xdr.NewDecoder(list)
-	for d.Remaining() > 0 && d.Err() == nil {
-		a := decodeNotifyLock(d)
-		if _, err := p.guard.ParseHandle(a.handle); err == nil && d.Err() == nil && p.state.Client(a.client) != nil {
-			callbacks = append(callbacks, a.encode())
+// summonWaiters makes each client that waits for a lock send a request, which follows the identity to its
+// next front-end. An idle client would not connect there until its next poll, and could not be notified.
+// Linux answers CB_RECALL_SLOT (RFC 8881 §20.8) with a SEQUENCE, even if it may keep all its slots.
+func (p *Program) summonWaiters(ctx context.Context) {
+	p.state.EachSession(func(s *state.Session) {
+		if !p.waiters.HasWaiters(s.Client.ID) {
+			return
 		}
-	}
-	p.waiters.Wake(callbacks)
-	return d.Err()
+		summons := callbackOp{Op: proto.CBRecallSlot, Args: func(e *xdr.Encoder) { e.Uint32(s.HighestSlot()) }}
+		go func() { _, _ = channelOf(s).Call(ctx, summons) }() // a failure only delays the waiter
+	})
 }
 
 // lockBackend implements lockwait.Backend.
@@ -154,7 +150,7 @@ func (b lockBackend) Notify(ctx context.Context, callback string) error {
 	}
 	to := b.p.caller(c)
 	if to == nil {
-		return lockwait.ErrUnreachable
+		return errNoPath
 	}
 	st, err := to.Call(ctx, callbackOp{Op: proto.CBNotifyLock, Args: func(e *xdr.Encoder) { e.Raw(args) }})
 	if err == nil && st != proto.OK {
@@ -162,9 +158,6 @@ func (b lockBackend) Notify(ctx context.Context, callback string) error {
 	}
 	if err != nil {
 		b.p.log.Debug("failed to notify a lock waiter", "client", c.Owner, "err", err)
-	}
-	if errors.Is(err, errNoPath) {
-		return lockwait.ErrUnreachable
 	}
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/internal/testutil/bubble"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
 	"github.com/hawserfs/hawser/nfsd/oncrpc"
@@ -38,9 +39,8 @@ func TestWaiterJustAfterTakeover(t *testing.T) {
 	}
 }
 
-// Who waits for a lock asks again when the identity is handed over: nobody is listed
-// at the next front-end but who has asked there.
-func TestHandOverTellsWaiters(t *testing.T) {
+// TestHandOverSummonsWaiters checks that a handoff makes a waiter's client send a request, without a notice of its lock.
+func TestHandOverSummonsWaiters(t *testing.T) {
 	r := newRig(t, nil)
 	r.run()
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Guard)
@@ -56,7 +56,10 @@ func TestHandOverTellsWaiters(t *testing.T) {
 	if err := r.p.Quiesce(ctx); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the waiter is told", func() bool { return waiter.Executed(proto.CBNotifyLock) == 1 })
+	until(t, "the client is summoned", func() bool { return waiter.Executed(proto.CBRecallSlot) == 1 })
+	if n := waiter.Executed(proto.CBNotifyLock); n != 0 {
+		t.Errorf("got %d notices of a lock that is held", n)
+	}
 	r.p.Resume()
 	if err := held.Unlock(ctx, "h", whole); err != nil {
 		t.Fatal(err)
@@ -66,63 +69,47 @@ func TestHandOverTellsWaiters(t *testing.T) {
 	}
 }
 
-// The table has a waiter before it is answered; and when another node serves its client, that is
-// told to ask again, as soon as it can be called back.
-func TestWaitersAreWokenAfterFailover(t *testing.T) {
-	w := newWorldWith(t, func(c *Config) { c.Lease = time.Minute }, nil)
-	callbacks := func() []string { return w.r.p.cfg.Waiters.Callbacks(w.r.p.lockServer()) }
-	cb := &cbClient{slots: map[uint32]uint32{}}
-	w.r.callbacks = []oncrpc.Program{cb.program()}
-	holder, waiter := w.r.newSession("holder"), w.r.newSession("waiter")
-	wanted := waiter.openLocked(holder)
-	for _, k := range []struct {
-		name  string
-		after time.Duration
-		kind  uint32
-		owner string
-		want  int // waiters in the table
-	}{
-		{"who does not wait", 0, proto.WriteLt, "w", 0},
-		{"who waits", 0, proto.WritewLt, "w", 1},
-		{"and asks again at once", time.Second, proto.WritewLt, "w", 1},
-		{"another one", time.Second, proto.ReadwLt, "v", 2},
-		{"and again when a client does by itself", 28 * time.Second, proto.WritewLt, "w", 2},
-	} {
-		w.r.advance(k.after)
-		w.r.p.Tick(t.Context(), w.r.p.cfg.Now())
-		if _, st := waiter.lock(wanted.fh, lockArgs{kind: k.kind, len: 10, owner: k.owner, sid: wanted.sid}); st != proto.ErrDenied {
-			t.Fatalf("%s: %v", k.name, st)
-		}
-		if n := len(callbacks()); n != k.want {
-			t.Fatalf("%s: %d waiters, want %d", k.name, n, k.want)
-		}
+// TestWaiterIsToldAfterFailover checks that the next front-end tells a waiter nothing while its lock is held. It must
+// tell the waiter of a release, also of one that came before the client had a back channel there.
+func TestWaiterIsToldAfterFailover(t *testing.T) {
+	for name, bindsFirst := range map[string]bool{"bound first": true, "released first": false} {
+		bubble.Run(t, name, func(t *testing.T) {
+			w := newWorldWith(t, func(c *Config) { c.Lease = time.Minute }, nil)
+			cb := &cbClient{slots: map[uint32]uint32{}}
+			w.r.callbacks = []oncrpc.Program{cb.program()}
+			holder, waiter := w.r.newSession("holder"), w.r.newSession("waiter")
+			root := holder.root()
+			held := holder.mustOpen(root, openHow{create: true, name: "f"})
+			lock, st := holder.lock(held.fh, lockArgs{kind: proto.WriteLt, len: 10, owner: "h", sid: held.sid})
+			if st != proto.OK {
+				t.Fatal(st)
+			}
+			wanted := waiter.mustOpen(root, openHow{name: "f"})
+			if _, st := waiter.lock(wanted.fh, lockArgs{kind: proto.WritewLt, len: 10, owner: "w", sid: wanted.sid}); st != proto.ErrDenied {
+				t.Fatal(st)
+			}
+			table := w.r.p.cfg.Waiters.Snapshot()
+			w.takeover(holder, waiter)
+			w.r.run()
+			if err := w.r.p.cfg.Waiters.Receive(table[0]); err != nil {
+				t.Fatal(err)
+			}
+			steps := []func(){
+				func() { holder.do(putfh(held.fh), unlockOp(lock, 0, 10)).is(proto.OK) },
+				func() { waiter.compound(bindOp(waiter.id, proto.CDFCForeOrBoth)).is(proto.OK) },
+			}
+			if bindsFirst {
+				slices.Reverse(steps)
+			}
+			for want, step := range steps {
+				step()
+				time.Sleep(3 * time.Second)
+				if got := cb.executed(); got != want {
+					t.Fatalf("got %d notices after step %d, want %d", got, want+1, want)
+				}
+			}
+		})
 	}
-	// As the other node has it: also of clients that are gone, and cut off.
-	list := []byte{7: 9, 15: 0}
-	for _, callback := range callbacks() {
-		list = append(list, callback...)
-	}
-
-	w.takeover(holder, waiter)
-	w.r.run()
-	if err := w.r.p.Waited(list); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.r.p.Waited(list[:len(list)-1]); err == nil {
-		t.Fatal("a list that is cut off is whole")
-	}
-	waiter.do(putfh(wanted.fh)).is(proto.OK) // it is here, and can't be called
-	if n := cb.executed(); n != 0 {
-		t.Fatalf("%d callbacks before there is a back channel", n)
-	}
-	waiter.compound(bindOp(waiter.id, proto.CDFCForeOrBoth)).is(proto.OK)
-	until(t, "both are told", func() bool { return cb.executed() == 2 })
-	cb.mu.Lock()
-	defer cb.mu.Unlock()
-	if !slices.Equal(cb.ops, []proto.CBOp{proto.CBNotifyLock, proto.CBNotifyLock}) {
-		t.Fatal(cb.ops)
-	}
-	until(t, "no wake-up is pending", func() bool { return w.r.p.cfg.Waiters.Len() == 0 })
 }
 
 // A front-end that has lost its identity still sees the identity's waiters in the table.

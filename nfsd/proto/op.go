@@ -186,6 +186,7 @@ const (
 	CBGetattr      CBOp = 3
 	CBRecall       CBOp = 4
 	CBLayoutrecall CBOp = 5
+	CBRecallSlot   CBOp = 10
 	CBSequence     CBOp = 11
 	CBNotifyLock   CBOp = 13
 	CBOffload      CBOp = 15

@@ -199,11 +199,14 @@ func (c *Client) busy() bool {
 
 // newClient creates an unconfirmed client with an id and a slot. m.mu is held, and there are
 // fewer than MaxClients.
-func (m *Manager) newClient(owner string, verifier uint64, p Principal, peer string, ext Extension) *Client {
+func (m *Manager) newClient(owner string, verifier uint64, p Principal, peer string, ext Extension, tests bool) *Client {
 	m.nextClient++
 	c := &Client{
 		ID:    cluster.MakeClientID(m.cfg.Identity, m.cfg.Epoch, m.nextClient),
 		Owner: owner, Verifier: verifier, Principal: p, Peer: peer, ext: ext, recovery: m.cfg.Recovery,
+	}
+	if tests {
+		c.ID |= testsDelegations
 	}
 	// Slots are assigned in rotation, so that a former client's stateids do not soon match a new
 	// client.

@@ -15,6 +15,8 @@ type ExchangeArgs struct {
 	Peer      string // the client's address, for the log
 	Stays     bool   // EXCHGID4_FLAG_SUPP_MOVED_MIGR is not set
 
+	TestsDelegations bool // see Client.MayHaveDelegations
+
 	Machine MachineCred // the caller
 	Protect bool        // a new client gets SP4_MACH_CRED, unless Machine is zero
 }
@@ -66,7 +68,7 @@ func (m *Manager) ExchangeID(now cluster.Time, a ExchangeArgs) (ExchangeResult, 
 	if !ok {
 		return ExchangeResult{}, gone, proto.ErrDelay
 	}
-	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, nil)
+	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, nil, a.TestsDelegations)
 	c.Minor, c.stays = a.Minor, a.Stays && !c.isLinux()
 	if a.Protect {
 		c.machine = a.Machine

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -192,10 +193,22 @@ func (m *Manager) SetDelegating(c *Client, write bool) {
 	}
 }
 
+// testsDelegations is a bit in the id of a client that answers SEQ4_STATUS_RECALLABLE_STATE_REVOKED by testing its
+// delegations, and keeps its other state. The ids of an epoch never count up to it.
+const testsDelegations = 1 << 31
+
+// MayHaveDelegations reports whether c may be granted delegations. After a failover, only that flag can make a client
+// name the delegations that it has. Linux before 5.2 then gives up all its locks, and FreeBSD ignores it.
+// A Linux client that an earlier release has marked gets the flag in any case.
+func (c *Client) MayHaveDelegations() bool {
+	return c.ID&testsDelegations != 0 || c.Delegating(false) && strings.HasPrefix(c.Owner, "Linux NFSv4")
+}
+
 // lossNotices lists the requests whose replies reported that delegations have ended.
 type lossNotices struct {
 	seqs map[sessionSlot]uint32
 	at   cluster.Time // the time of the first reply
+	lone bool         // a reply to a lone SEQUENCE has reported it
 }
 
 type sessionSlot struct {
@@ -206,10 +219,25 @@ type sessionSlot struct {
 // Recovering notes that the request on a slot is part of the client's state recovery.
 // Linux ignores the SEQUENCE flags in such a reply, so Revoked must repeat them.
 // Otherwise a second failover would lose the delegations that were already tested.
-func (m *Manager) Recovering(s *Session, slot uint32) {
-	s.Client.mu.Lock()
-	defer s.Client.mu.Unlock()
-	delete(s.Client.lossNotices.seqs, sessionSlot{s.ID, slot})
+func (m *Manager) Recovering(s *Session, slot uint32, now cluster.Time) {
+	c := s.Client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.lossNotices.seqs, sessionSlot{s.ID, slot})
+	if c.lossNotices.lone && c.lost.Load() {
+		c.KeepHiding(now)
+		c.lost.Store(false)
+	}
+}
+
+// Renewing notes that the request on a slot is a lone SEQUENCE. Linux heeds the flags in the reply if it renews its
+// lease, but not if it checks the lease after a timeout or a CB_RECALL_SLOT. Only a recovery that follows tells which.
+func (m *Manager) Renewing(s *Session, slot uint32) {
+	c := s.Client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.lossNotices.seqs, sessionSlot{s.ID, slot})
+	c.lossNotices.lone = true
 }
 
 // Revoked returns the SEQUENCE status flags for the client's delegations (RFC 8881 §18.46.3).
@@ -228,7 +256,7 @@ func (m *Manager) Revoked(s *Session, slot, seq uint32, now cluster.Time) uint32
 	defer c.mu.Unlock()
 	t, key := &c.lossNotices, sessionSlot{s.ID, slot}
 	if t.seqs == nil {
-		*t = lossNotices{make(map[sessionSlot]uint32), now}
+		*t = lossNotices{seqs: make(map[sessionSlot]uint32), at: now}
 	}
 	// A slot's next request acknowledges its previous reply.
 	if last, ok := t.seqs[key]; ok && last != seq || now-t.at > m.cfg.Lease {
@@ -262,5 +290,17 @@ func (c *Client) Hides(now func() cluster.Time) bool {
 		return true
 	}
 	c.hidden.Store(0)
+	return false
+}
+
+// AnyHides reports whether Hides is true for some client.
+func (m *Manager) AnyHides(now cluster.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range m.clients {
+		if c.Hides(func() cluster.Time { return now }) {
+			return true
+		}
+	}
 	return false
 }

@@ -123,7 +123,7 @@ func (m *Manager) SetClientID(now cluster.Time, a *SetClientIDArgs) (id uint64, 
 	if !ok {
 		return 0, using, gone, proto.ErrDelay
 	}
-	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, newV40(a.Confirm, a.Callback))
+	c := m.newClient(name.owner, a.Verifier, a.Principal, a.Peer, newV40(a.Confirm, a.Callback), false)
 	c.Renew(now)
 	return c.ID, using, gone, proto.OK
 }

@@ -15,7 +15,7 @@ const (
 
 // callbackClient returns a new client that answers callbacks.
 func (t *T) callbackClient() *client.Client {
-	return t.ClientAs(func(o *client.Options) { o.Callbacks = true })
+	return t.ClientAs(func(o *client.Options) { o.Callbacks, o.Linux = true, "6.1" })
 }
 
 // delegated returns a client with a read delegation of the file x. Servers need not grant

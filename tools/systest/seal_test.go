@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 )
@@ -60,6 +61,50 @@ func TestSeal(t *testing.T) {
 	t.Log(c.must(3, "dataset", "unseal", "/main/set"))
 	writer.run(testtier.Guard, cd+"echo three >sub/a; echo four >>sub/b")
 	expect("three two four")
+	for _, k := range []*client{writer, reader} {
+		k.run(testtier.Guard, "umount /mnt/nfs")
+	}
+	c.check()
+}
+
+// TestSealAfterMove moves the address of a client that holds a shared lock on a sealed file. The client must go on
+// rereading the tree without a call. After an unseal, it must still have its lock, and see a change made through another node.
+func TestSealAfterMove(t *testing.T) {
+	testtier.FullOnly(t)
+	t.Parallel()
+	c := startCluster(t, 3, 2)
+	c.must(1, "address", "add", floating(0)+"/24")
+	c.waitHealthy(2 * time.Minute)
+	writer, reader := c.client(1, "256M"), c.client(2, "256M")
+	const cd = "cd /mnt/nfs/main/set; "
+	writer.run(testtier.Guard, c.mountCommand(c.server(floating(0)), "vers=4.2")+"; mkdir /mnt/nfs/main/set; "+cd+"echo one >a; echo >b")
+	c.must(1, "dataset", "seal", "/main/set")
+	rereads := func() {
+		t.Helper()
+		testtier.Retry(t, "a reread without a call", func() error {
+			_, err := reader.try(testtier.Guard, cd+`calls() { awk '/^\t *(OPEN|OPEN_NOATTR|READ):/ { n += $2 } END { print n }' /proc/self/mountstats; }
+				cat a b; before=$(calls); cat a b; test $(calls) = $before`)
+			return err
+		})
+	}
+	reader.run(testtier.Guard, "mount -t nfs4 "+floating(0)+":/ /mnt/nfs; grep ,vers=4.2, /proc/mounts")
+	rereads()
+	locker := reader.start(5*time.Minute, cd+`exec 9<b; flock -s 9; touch /tmp/locked
+		until test -e /tmp/release; do sleep 0.1; done; dd iflag=direct status=none <&9`)
+	reader.run(testtier.Guard, "until test -e /tmp/locked; do sleep 0.1; done")
+
+	moveAddress(c, floating(0))
+	reader.run(testtier.Guard, "stat -f /mnt/nfs/main; sleep 3")
+	rereads()
+	began := time.Now()
+	c.must(1, "dataset", "unseal", "/main/set")
+	testtier.Limit(t, "the unseal", time.Since(began), 6*time.Second)
+
+	writer.run(testtier.Guard, cd+"echo two >a; exec 9<>b; if flock -n 9; then exit 1; fi")
+	reader.run(testtier.Guard, cd+"test $(cat a) = two; touch /tmp/release")
+	if _, err := locker(); err != nil {
+		t.Errorf("reading under the lock: %v", err)
+	}
 	for _, k := range []*client{writer, reader} {
 		k.run(testtier.Guard, "umount /mnt/nfs")
 	}

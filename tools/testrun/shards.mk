@@ -3,7 +3,7 @@
 
 # The shard system keeps every CPU busy, and runs first. Then the shards that wait for timers in real
 # time run one after another. Beside them run those that only compute, two at a time and with a lower priority.
-REALTIME_SHARDS  := units gogit oldest race kubernetes tls systemd newest slurm
+REALTIME_SHARDS  := units gogit oldest race kubernetes tls systemd newest debian11 slurm
 COMPUTING_SHARDS := faults links rdma model simulators stores mutations package
 ALL_SHARDS       := system $(REALTIME_SHARDS) $(COMPUTING_SHARDS)
 # The slice and the turn of the wide tier are fixed, so that a commit cannot make CI run cases that its author has not run.
@@ -25,7 +25,7 @@ gogit_INPUTS   := go.mod nfsd/client/billyfs cmd/hawser/internal/server/node/bil
 oldest_INPUTS  := go.mod testdata/golden cluster/level.go '*/old*.go' 'cluster/fsm/*/replay*.go' 'tools/systest/release*_test.go'
 CHANGED_SHARDS  = $(foreach s,$(TURN2),$(shell git diff --quiet $(TURN2_PASSED) -- $($s_INPUTS) 2>/dev/null || echo $s))
 
-WIDE_SHARDS = $(filter-out newest slurm mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(sort $(TURN$(TURN)) $(CHANGED_SHARDS))
+WIDE_SHARDS = $(filter-out newest debian11 slurm mutations $(TURN0) $(TURN1) $(TURN2),$(ALL_SHARDS)) $(sort $(TURN$(TURN)) $(CHANGED_SHARDS))
 SHARDS ?= $(if $(filter wide,$(HAWSER_TIER)),$(WIDE_SHARDS),$(ALL_SHARDS))
 
 # The full tier runs its longest shards in parts, so that an interruption loses little. A part is named
@@ -137,6 +137,13 @@ shard-newest: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/sid
 shard-newest:
 	@$(SHARD_TEST) -parallel 4 -run '^Test($(CLIENT_TESTS))$$' ./tools/systest
 
+# They and the tests of failovers also run with Linux 5.10 and nfs-utils 1.3.4, from Debian 11.
+debian11_PACKAGES := $(newest_PACKAGES)
+debian11_PROGRAMS := kernels/bullseye/linux
+shard-debian11: export HAWSER_TEST_KERNEL ?= $(BIN)/kernels/bullseye
+shard-debian11:
+	@$(SHARD_TEST) -parallel 4 -run '^Test($(CLIENT_TESTS)|Failover|SealAfterMove)$$' ./tools/systest
+
 slurm_PROGRAMS := unpacked/slurm
 shard-slurm:
 	@$(SHARD_TEST) -tags mutation,slurm -run '^TestSlurm$$' ./tools/systest
@@ -178,6 +185,9 @@ $(BIN)/testrun: $(wildcard tools/testrun/*.go)
 
 $(BIN)/kernels/%/tlshd: tools/kclient/kernels.sh
 	bash $< $(BIN)/kernels $*
+
+$(BIN)/kernels/bullseye/linux: tools/kclient/kernels.sh
+	bash $< $(BIN)/kernels bullseye
 
 # TestRecipesForPython has no network. It needs an environment with Hugging Face datasets, and the list
 # of the cached packages that make a minimal Python.

@@ -221,6 +221,7 @@ func (x *floatingIP) takeOver(id registry.Identity) error {
 	}
 	s.ready.Store(true)
 	x.startHook(s)
+	f.wg.Go(func() { f.announceSuccession(s) })
 	if b != nil {
 		from, fromEpoch := b.from, b.fromEpoch
 		f.wg.Go(func() { f.confirmHandoff(s, from, fromEpoch) })

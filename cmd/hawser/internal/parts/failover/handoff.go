@@ -20,6 +20,7 @@ const (
 	msgOpens        = "open files" // a part of what nfs4.Program.Opens returned
 	msgReleaseOpens = "files that need not be kept open"
 	msgProbe        = "an identity that is to be handed over"
+	msgSucceeded    = "delegations are known" // for vfs.System.Succeeded
 )
 
 const (
@@ -49,8 +50,11 @@ func (b *openState) complete() bool { return b.next == len(b.parts) }
 // message handles a message from another front-end.
 func (f *FrontEnd) message(ctx context.Context, m member.Message) error {
 	switch m.Kind {
-	case msgWakeWaiters, msgWaiterUpdates:
-		return f.waiterMessage(&m)
+	case msgWaiterUpdates:
+		return f.waiters.Receive(m.Body)
+	case msgSucceeded:
+		f.fs.Succeeded(m.Identity, m.Epoch)
+		return nil
 	case msgEvictClient:
 		return f.evictClient(ctx, &m)
 	case msgCloseOpen:
@@ -144,6 +148,20 @@ func (f *FrontEnd) confirmHandoff(s *servedIdentity, from cluster.NodeID, fromEp
 		}
 		f.cfg.Logger.Debug("failed to confirm open-state handoff; will retry", "from", from, "err", err)
 	}
+}
+
+// announceSuccession tells all front-ends once s can recall its clients' delegations. Until then, but for at
+// most a lease, the nodes that have served the identity before delay every unseal.
+func (f *FrontEnd) announceSuccession(s *servedIdentity) {
+	ctx, cancel := context.WithTimeout(f.ctx, f.nfs4.Lease)
+	defer cancel()
+	for !s.program.KnowsDelegations() {
+		if s.program.Lost() || !wait.Sleep(ctx, 200*time.Millisecond) {
+			return
+		}
+	}
+	f.fs.Succeeded(s.id.ID, s.id.Epoch)
+	f.cfg.Member.TellOthers(ctx, member.Message{Kind: msgSucceeded, Identity: s.id.ID, Epoch: s.id.Epoch})
 }
 
 // probe checks that the next node is reachable before clients are paused.

@@ -60,7 +60,7 @@
 // across a network call or a disk sync hangs the test.
 //
 // The test does not simulate the watchdog process, the admin socket, or open state machines whose I/O fails
-// or hangs. No client waits in the server's lock queue, or takes an NFSv4.0 or NLM callback.
+// or hangs. Only in TestCentOS7 does a client wait in the server's lock queue. None takes an NFSv4.0 or NLM callback.
 //
 // TestFullCluster loses disks and nodes of a cluster that is up to 90% full. TestFullStores in tools/sim
 // checks the same rules in far more interleavings.

@@ -213,6 +213,10 @@ func (m *mount) server() netip.AddrPort {
 
 func (m *mount) options() client.Options {
 	o := client.Options{V40: m.version == v40, Slots: 2, Dial: m.dial, Owner: m.owner, Verifier: m.boots, Callbacks: m.callbacks}
+	o.Linux = client.CentOS7
+	if m.callbacks {
+		o.Linux = "6.1" // it gets delegations
+	}
 	if m.pipelines {
 		o.Slots, o.NoRetry = burstBlocks, true
 	}

@@ -78,7 +78,7 @@ func (w *world) dialWith(options client.Options) (nfs *client.Client) {
 // for it. The volume records a write delegation as a lock.
 func (w *world) whileDelegated(move func()) {
 	const name = "delegated"
-	nfs := w.dialWith(client.Options{Callbacks: true})
+	nfs := w.dialWith(client.Options{Callbacks: true, Linux: "6.1"})
 	dir := w.handle(nfs, inMain("two")) // the relaxed area
 	f, _, err := nfs.Open(w.ctx(), dir, name, &client.OpenHow{Access: proto.ShareAccessWrite | proto.ShareAccessWantNoDeleg, Create: true})
 	w.must(err)

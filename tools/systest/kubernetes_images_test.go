@@ -22,7 +22,7 @@ func (k *kubeCluster) readImages() {
 		"IMAGE", "localhost/hawser:test",
 		"\nspec:\n", "\nspec:\n  hostNetwork: true\n  nodeName: client1\n",
 	).Replace(k.kubernetesExample(pod+".yaml")))
-	k.attach("dataset", "client1")
+	k.awaitAttached("dataset", "client1")
 	k.await(kubeCore+"pods/"+pod, ".status.containerStatuses[0].ready")
 	const read = `for i in {1..12}; do [ "$(</data/images/$i)" = $i ]; done; id -u; grep /data/images /proc/mounts`
 	k.wantIn(k.mustShell(pod, read), "1000\n", "overlay ro,")
@@ -37,5 +37,5 @@ func (k *kubeCluster) readImages() {
 	}
 	k.deleteObjects("pods", pod)
 	guest.run(kubeLimit, `while test -n "$(losetup)"; do sleep 1; done; ! grep /images /proc/mounts`)
-	k.detach("dataset", "client1")
+	k.awaitDetached("dataset", "client1")
 }

@@ -16,7 +16,6 @@ image: localhost/hawser:test
 csi:
   enabled: true
   registry: localhost
-  sidecars: {attacher: "idle:test"}
   storageClasses:
     - name: hawser-csi
       parameters: {path: /main/claims}
@@ -46,7 +45,6 @@ func TestKubelet(t *testing.T) {
 			t.Fatalf("%s has the id %s", node, id)
 		}
 	}
-	k.connectController()
 	k.packImages()
 	k.addDataset()
 	k.readImages()
@@ -59,11 +57,11 @@ func TestKubelet(t *testing.T) {
 	k.mustShell("a", "echo changed >/shared/greeting")
 	k.writeThroughFailures(server)
 	k.restoreAndRead()
-	k.checkPermissions("provisioner", "resizer", "snapshotter")
+	k.checkPermissions("provisioner", "attacher", "resizer", "snapshotter")
 	k.stopPods()
 	k.drainNode()
 	k.deleteAllClaims()
-	k.checkPermissions("provisioner", "resizer", "snapshotter")
+	k.checkPermissions("provisioner", "attacher", "resizer", "snapshotter")
 }
 
 func (k *kubeCluster) install(release string, flags ...string) {
@@ -88,9 +86,9 @@ func (k *kubeCluster) shareClaim() (server string) {
 	k.createClaim("team", "ReadWriteOnce", "8Mi", "storageClassName: team")
 	k.createPod("a", workload{node: "client1", mounts: []claimMount{{claim: "shared"}, {claim: "team"}}})
 	k.createPod("b", workload{node: "client2", mounts: []claimMount{{claim: "shared"}}})
-	server = k.attach("shared", "client1")
-	k.attach("team", "client1")
-	k.attach("shared", "client2")
+	server = k.awaitAttached("shared", "client1")
+	k.awaitAttached("team", "client1")
+	k.awaitAttached("shared", "client2")
 	k.awaitPod("a")
 	k.awaitPod("b")
 	k.wantIn(k.mustShell("a", "echo hello >/shared/greeting; grep /shared /proc/mounts"),
@@ -190,9 +188,9 @@ func (k *kubeCluster) restoreAndRead() {
 		"storageClassName: hawser-csi, dataSource: {apiGroup: snapshot.storage.k8s.io, kind: VolumeSnapshot, name: monday}")
 	k.createClaim("clone", "ReadWriteMany", "64Mi", "storageClassName: hawser-csi, dataSource: {kind: PersistentVolumeClaim, name: shared}")
 	k.createPod("c", workload{node: "client2", mounts: []claimMount{{claim: "restored", readOnly: true}, {claim: "clone"}, {claim: "dataset"}}})
-	k.attach("restored", "client2")
-	k.attach("clone", "client2")
-	k.attach("dataset", "client2")
+	k.awaitAttached("restored", "client2")
+	k.awaitAttached("clone", "client2")
+	k.awaitAttached("dataset", "client2")
 	k.awaitPod("c")
 	k.wantIn(k.mustShell("c", "cat /restored/greeting /dataset/file; cmp -n 12M /restored/large /dev/zero; grep /dataset /proc/mounts"), "hello\nsample\n", " ro,", "nocto")
 	_, err := k.shell("c", "touch /restored/new")
@@ -207,8 +205,7 @@ func (k *kubeCluster) restoreAndRead() {
 
 func (k *kubeCluster) wantNoAccess(claim, node string) {
 	k.t.Helper()
-	guest, _ := k.guestOf(node)
-	_, err := guest.try(kubeLimit, "mount -t nfs4 "+datasetServer+":"+k.volumeOf(claim).dir()+"/data /mnt/nfs")
+	_, err := k.guestOf(node).try(kubeLimit, "mount -t nfs4 "+datasetServer+":"+k.volumeOf(claim).dir()+"/data /mnt/nfs")
 	k.wantError(err, "No such file or directory")
 }
 
@@ -216,10 +213,10 @@ func (k *kubeCluster) stopPods() {
 	k.t.Log("the claims are unmounted and detached")
 	k.deleteObjects("pods", "a", "b", "c", "member")
 	for _, claim := range []string{"shared", "team"} {
-		k.detach(claim, "client1")
+		k.awaitDetached(claim, "client1")
 	}
 	for _, claim := range []string{"shared", "restored", "clone", "dataset"} {
-		k.detach(claim, "client2")
+		k.awaitDetached(claim, "client2")
 	}
 }
 
@@ -238,27 +235,25 @@ func (k *kubeCluster) drainNode() {
 	k.api.must("POST", "/apis/apps/v1/namespaces/default/deployments", fmt.Sprintf(`{metadata: {name: trainer}, spec: {
   selector: {matchLabels: {app.kubernetes.io/name: trainer}},
   template: {metadata: {labels: {app.kubernetes.io/name: trainer}}, spec: %s}}}`, trainer.podSpec()))
-	k.attach("team", from)
+	k.awaitAttached("team", from)
 	pod, _ := k.runningPod("trainer")
 	k.mustShell(pod, "until [ -s /team/log ]; do sleep 1; done")
 	k.mustKubectl("uncordon", to)
 
 	// The controller's socket is in an emptyDir.
 	k.mustKubectl("drain", from, "--ignore-daemonsets", "--delete-emptydir-data", "--timeout", kubeLimit.String())
-	k.connectController()
-	k.detach("team", from)
-	k.attach("team", to)
+	k.awaitDetached("team", from)
+	k.awaitAttached("team", to)
 	pod, _ = k.runningPod("trainer")
 	log := k.mustShell(pod, `until grep -q "started on $HOSTNAME" /team/log; do sleep 1; done; cat /team/log`)
 	if want := fmt.Sprintf("started on %s\nstopped on %[1]s\nstarted on %s\n", from, to); log != want {
 		k.t.Errorf("the pods wrote %q, want %q", log, want)
 	}
-	drained, _ := k.guestOf(from)
-	drained.run(kubeLimit, "! grep ' nfs4 ' /proc/mounts")
+	k.guestOf(from).run(kubeLimit, "! grep ' nfs4 ' /proc/mounts")
 	k.wantNoAccess("team", from)
 
 	k.mustKubectl("scale", "deployment", "trainer", "--replicas=0")
-	k.detach("team", to)
+	k.awaitDetached("team", to)
 }
 
 // deleteAllClaims runs after the drain, so the sidecars must take over the leases of the evicted ones.

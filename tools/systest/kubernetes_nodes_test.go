@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/container-storage-interface/spec/lib/go/csi"
-
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/tools/kclient"
 )
@@ -22,13 +20,11 @@ const (
 	kubeLimit   = 5 * testtier.Guard
 )
 
-// A kubeCluster is a control plane and guests with containerd and a kubelet. The chart's sidecars
-// run in its pod, except for csi-attacher, whose calls the methods attach and detach make.
+// A kubeCluster is a control plane and guests with containerd and a kubelet. The chart's sidecars run in its pod.
 type kubeCluster struct {
 	*csiCluster
-	api        *kubeAPI
-	guests     []*client // guest i is the node client(i+1)
-	controller csi.ControllerClient
+	api    *kubeAPI
+	guests []*client // guest i is the node client(i+1)
 }
 
 func startKubernetes(c *csiCluster, nodes int) *kubeCluster {
@@ -167,10 +163,10 @@ func (k *kubeCluster) runningPod(app string) (name, node string) {
 	return name, node
 }
 
-// guestOf returns the guest that is a node, and its address.
-func (k *kubeCluster) guestOf(node string) (guest *client, address string) {
+// guestOf returns the guest that is a node.
+func (k *kubeCluster) guestOf(node string) *client {
 	var i int
 	_, err := fmt.Sscanf(node, "client%d", &i)
 	k.noError(err)
-	return k.guests[i-1], kclient.GuestAddr(i)
+	return k.guests[i-1]
 }

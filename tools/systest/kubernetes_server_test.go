@@ -36,13 +36,12 @@ grep -E 'CapEff|Seccomp:|NoNewPrivs' /proc/self/status; grep ' / ' /proc/mounts`
 	k.await(kubeCore+"pods/hawser-0", `.status.conditions[] | select(.type == "Ready") | .status == "True"`)
 
 	t.Log("the controller uses the token that the server issues, and the chart's certificate")
-	k.connectController()
 	k.createClaim("local", "ReadWriteMany", "8Mi", "storageClassName: hawser-csi")
 	dir := k.volumeOf("local").dir()
 
 	t.Log("a pod uses a claim that its own node serves")
 	k.createPod("a", workload{node: "client1", mounts: []claimMount{{claim: "local"}}})
-	k.attach("local", "client1")
+	k.awaitAttached("local", "client1")
 	k.awaitPod("a")
 	k.wantIn(k.mustShell("a", "echo hello >/local/greeting; cat /local/greeting; grep /local /proc/mounts"), "hello", kclient.Subnet+".60:"+dir+"/data")
 
@@ -50,8 +49,8 @@ grep -E 'CapEff|Seccomp:|NoNewPrivs' /proc/self/status; grep ' / ' /proc/mounts`
 	k.deleteObjects("pods", "--selector", "app.kubernetes.io/name=hawser-csi-node")
 	k.mustShell("a", "dd if=/dev/zero of=/local/file bs=1M count=1 conv=fsync")
 	k.deleteObjects("pods", "a")
-	k.detach("local", "client1")
+	k.awaitDetached("local", "client1")
 	k.deleteClaims("local")
 	k.wantIn(k.mustShell("hawser-0", "hawser rm list; hawser audit"), dir, "token chart-csi-")
-	k.checkPermissions("provisioner", "resizer")
+	k.checkPermissions("provisioner", "attacher", "resizer")
 }

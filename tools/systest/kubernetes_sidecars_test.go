@@ -85,6 +85,23 @@ func (k *kubeCluster) deleteClaims(claims ...string) {
 	k.await(kubeVolumes, fmt.Sprintf("all(.items[].metadata.name; IN(%s[]) | not)", jsonOf(volumes)))
 }
 
+// attachmentsOf returns a jq filter for the VolumeAttachments of a claim and a node.
+func (k *kubeCluster) attachmentsOf(claim, node string) string {
+	return fmt.Sprintf(`.items[] | select(.spec.source.persistentVolumeName == %q and .spec.nodeName == %q)`, k.volumeOf(claim).Metadata.Name, node)
+}
+
+// awaitAttached waits until the attacher has published a claim on a node. It returns the first address to mount.
+func (k *kubeCluster) awaitAttached(claim, node string) string {
+	servers := k.await(kubeStorage+"volumeattachments", k.attachmentsOf(claim, node)+" | select(.status.attached) | .status.attachmentMetadata.servers")
+	first, _, _ := strings.Cut(servers, ",")
+	return first
+}
+
+// awaitDetached waits until the kubelet has unmounted a claim, and the attacher has unpublished it.
+func (k *kubeCluster) awaitDetached(claim, node string) {
+	k.await(kubeStorage+"volumeattachments", "["+k.attachmentsOf(claim, node)+"] == []")
+}
+
 // checkPermissions fails if the API server has refused a request of a sidecar in the current pod.
 // A sidecar only logs some refusals, such as that of a watch or an event, and continues.
 func (k *kubeCluster) checkPermissions(sidecars ...string) {

@@ -115,7 +115,7 @@ shard-race: export RACE_ONLY = $(if $(IS_WIDE),$(RACE_CORE))
 shard-race:
 	@$(SHARD) $(MAKE_AGAIN) test-race
 
-SIDECARS := csi-provisioner csi-resizer csi-snapshotter snapshot-controller
+SIDECARS := csi-provisioner csi-attacher csi-resizer csi-snapshotter snapshot-controller
 kubernetes_PACKAGES := containerd runc socat curl jq
 kubernetes_PROGRAMS := csi-sanity $(SIDECARS) helm etcd kube-apiserver kube-scheduler kube-controller-manager kubelet kubectl
 shard-kubernetes:

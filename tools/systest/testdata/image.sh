@@ -2,7 +2,7 @@
 # image.sh HAWSER DIR: writes DIR/images.tar, without a registry, from the programs of this machine.
 #
 #   localhost/hawser:test  has what the chart needs of the image of `make package`, and the test's tools
-#   localhost/idle:test    ignores its arguments and waits; it replaces the sandbox and csi-attacher
+#   localhost/idle:test    ignores its arguments and waits; it replaces the sandbox
 #   localhost/sig-storage/SIDECAR:VERSION
 #                          runs a sidecar of tools/sidecars; the chart finds it only if it names the same version
 set -euo pipefail
@@ -11,7 +11,7 @@ mkdir -p "$2"/image/root/{etc,tmp,usr/bin,usr/lib,usr/lib64,usr/local/bin}
 cd "$2/image"
 ln -s usr/bin usr/lib usr/lib64 root/
 programs=$(type -P bash cat cmp cp curl dd df getent grep id jq ls mountpoint rm sha256sum sleep stat touch umount)
-sidecars=$(type -P csi-provisioner csi-resizer csi-snapshotter)
+sidecars=$(type -P csi-provisioner csi-attacher csi-resizer csi-snapshotter)
 cp $programs $sidecars root/usr/bin/
 cp "$hawser" root/usr/local/bin/hawser
 { ldd $programs $sidecars "$hawser" || true; } | grep -o '/[^ ]*\.so[^ ]*' | sort -u | xargs cp --parents -t root

@@ -54,8 +54,7 @@ func (l *rdmaListeners) init(cfg *Config) error {
 	return nil
 }
 
-// addTCPPort serves RDMA on the number of the TCP port too. Linux follows a volume that has moved
-// with the transport of its mount, but always to port 2049.
+// addTCPPort serves RDMA on the number of the TCP port too, as docs/nfs.md promises.
 func (l *rdmaListeners) addTCPPort(port uint16) {
 	if len(l.addrs) == 0 {
 		return

@@ -80,7 +80,7 @@ func TestRDMAFloatingAddress(t *testing.T) {
 				}
 				time.Sleep(time.Second) // the previous listener may have held the address
 				own, floating := want(rdmaOwn, 1), want(rdmaFloating, 2)
-				// Linux follows a moved volume to the number of the TCP port.
+				// The number of the TCP port serves RDMA too.
 				want(netip.AddrPortFrom(rdmaOwn.Addr(), s.Port()), 1)
 				want(netip.AddrPortFrom(addr, s.Port()), 2)
 				if tickled := s.Clients(addr); len(tickled) > 0 {

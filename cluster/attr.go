@@ -101,6 +101,15 @@ type Class struct {
 	// RemoteAfter is how many seconds a file must be unchanged to be cold. If it is 0, existing
 	// data is cold when its file gets the class, and new data after an hour.
 	RemoteAfter uint32
+	// OldVersions is stored only in the directory that sets it, and is looked up from below. A change
+	// therefore reaches the existing files and snapshots of the whole tree.
+	OldVersions OldVersions
+}
+
+// Inherited returns the class of a new entry in a directory of class c.
+func (c Class) Inherited() Class {
+	c.OldVersions = InheritedVersions
+	return c
 }
 
 // A Cred is a caller's credential: the effective user, group and supplementary groups.

@@ -119,7 +119,11 @@ var controlEntries = func() []controlEntry {
 	for r := range cluster.ReadAhead(9) {
 		list = append(list, controlEntry{name: "readahead=" + r.String(), setting: volume.FieldReadAhead, class: Class{ReadAhead: r}})
 	}
-	return append(list, controlEntry{name: string(ReportCancelWarm), report: true})
+	list = append(list, controlEntry{name: string(ReportCancelWarm), report: true})
+	for o := range cluster.SharedVersions + 1 {
+		list = append(list, controlEntry{name: "old_versions=" + o.String(), setting: volume.FieldOldVersions, class: Class{OldVersions: o}})
+	}
+	return list
 }()
 
 // listed is false for the reports that have an effect, so that `cat .hawser/*` has none.

@@ -3,15 +3,11 @@ package vfs
 import (
 	"context"
 	"errors"
-	"fmt"
-	"hash/crc32"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
-	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/internal/acl"
 	"github.com/hawserfs/hawser/internal/runner"
 	"github.com/hawserfs/hawser/internal/wait"
 )
@@ -28,36 +24,6 @@ type env struct {
 }
 
 func (e *env) file(a *Attr) File { return File{Volume: e.ID, Ino: a.Ino, Gen: a.Gen} }
-
-// showPast is show for a file that is not live.
-//
-// A client keeps the answers of ACCESS until the change attribute moves, or in NFSv3 the ctime.
-// Those answers depend on the live file's permissions and place, so both get an offset that follows these.
-// The live file's own times would also move with each write.
-func (e *env) showPast(a Attr) Attr {
-	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
-	w := e.View.Whereabouts(a.Ino)
-	live := w.Successor
-	if live.Ino == 0 {
-		live, _ = e.View.Inode(a.Ino)
-	}
-	var limits []byte
-	if live.Ino != 0 && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
-		limits = fmt.Append(limits, volume.PermissionsOf(&live))
-	}
-	if w.Moved || w.Lost {
-		limits = fmt.Append(limits, w.Dir, w.Lost)
-	}
-	if limits != nil {
-		offset := 1 + crc32.ChecksumIEEE(limits)%(1<<changeShift-1)
-		a.Change += uint64(offset)
-		a.Ctime += cluster.Time(offset)
-	}
-	if a.ACL != "" {
-		a.Mode = acl.VisibleMode(&a)
-	}
-	return a
-}
 
 // startJob runs a job until the volume is unmounted.
 func (e *env) startJob(j runner.Job) {

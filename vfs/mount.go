@@ -161,6 +161,7 @@ func (m *mount) event(_ uint64, events []fsm.Event) {
 			m.notifier.woken.add(e.Ino)
 		case volume.EventChanged:
 			m.notifier.changed(e.Ino)
+			m.snapshots.changed(e.Ino)
 		case volume.EventGrown:
 			m.recentWrites.noteGrowth(e.Ino)
 		case volume.EventFreed:

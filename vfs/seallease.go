@@ -39,7 +39,7 @@ type sealTerm struct {
 func (s *System) Sealed(f File) (SealID, bool) {
 	if m := (*s.mounts.Load())[f.Volume]; m != nil {
 		if !f.Live() {
-			return m.snapshots.sealOf(f.Snapshot)
+			return m.snapshots.sealOfFile(f)
 		}
 		if a, ok := m.sealed.leased(f); ok && (!s.cfg.NoSealLeaseReads || m.sealed.inForce(a.Seal)) {
 			return SealID{Volume: m.ID, Index: a.Seal}, true

@@ -39,18 +39,36 @@ func (t *snapshotTree) find(ino Ino) (File, Attr, error) {
 	return t.env.file(&a).At(t.Info.ID), a, nil
 }
 
+// attr returns the stored attributes of f, but with the Class.OldVersions that is in effect for it.
 func (t *snapshotTree) attr(f File) (Attr, error) {
 	found, a, err := t.find(f.Ino)
+	shared := isShared(f, &a)
+	if shared {
+		found = found.Shared()
+	}
 	if err != nil || found != f {
 		return Attr{}, cluster.ESTALE
+	}
+	a.Class.OldVersions = cluster.PrivateVersions
+	if shared || a.Type == cluster.TypeDirectory && t.SharesOldVersions(a.Ino) {
+		a.Class.OldVersions = cluster.SharedVersions
 	}
 	return a, nil
 }
 
-// shown is find with the attributes that clients see.
-func (t *snapshotTree) shown(ino Ino) (File, Attr, error) {
-	f, a, err := t.find(ino)
-	return f, t.env.showPast(a), err
+// entry returns the File of a directory's entry. shared is that directory's SharesOldVersions.
+func (t *snapshotTree) entry(e *volume.Dirent, shared bool) File {
+	f := File{Volume: t.env.ID, Ino: e.Ino, Gen: e.Gen, Snapshot: t.Info.ID}
+	if shared && e.Type != cluster.TypeDirectory {
+		return f.Shared()
+	}
+	return f
+}
+
+// shown is attr with the attributes that clients see.
+func (t *snapshotTree) shown(f File) (Attr, error) {
+	a, err := t.attr(f)
+	return t.env.showPast(a), err
 }
 
 // lookupSnapshot finds a name in a directory that is not live and that the user may search.
@@ -67,7 +85,9 @@ func (ns *namespace) lookupSnapshot(r *Request, dir File, name string) (File, At
 		return File{}, Attr{}, cmp.Or[error](t.Err(), cluster.ENOENT)
 	}
 	ns.noteParent(e.Ino, dir.Ino)
-	return t.shown(e.Ino)
+	f := t.entry(&e, t.SharesOldVersions(dir.Ino))
+	a, err := t.shown(f)
+	return f, a, err
 }
 
 // snapshotParent returns the parent that dir had in its snapshot.
@@ -91,7 +111,12 @@ func (ns *namespace) snapshotParent(r *Request, dir File) (File, Attr, error) {
 	if err != nil {
 		return File{}, Attr{}, err
 	}
-	return t.shown(a.Parent)
+	parent, _, err := t.find(a.Parent)
+	if err != nil {
+		return File{}, Attr{}, err
+	}
+	a, err = t.shown(parent)
+	return parent, a, err
 }
 
 // listSnapshot is ReadDir of a directory that is not live and that the user may read.
@@ -105,12 +130,13 @@ func (ns *namespace) listSnapshot(r *Request, dir File, cookie uint64, attrs boo
 	}
 	var d Dirent
 	var a Attr
+	shared := t.SharesOldVersions(dir.Ino)
 	eof, waitErr := ns.entries(r, t.View, dir.Ino, cookie, attrs, func(e *volume.Dirent) bool {
 		ns.noteParent(e.Ino, dir.Ino)
-		f := File{Volume: ns.ID, Ino: e.Ino, Gen: e.Gen, Snapshot: dir.Snapshot}
+		f := t.entry(e, shared)
 		d = Dirent{Cookie: e.Cookie, Name: e.Name, Type: e.Type, File: f, MountedOn: f.ID()}
 		if attrs {
-			_, a, err = t.shown(e.Ino)
+			a, err = t.shown(f)
 			d.Attr = &a
 		}
 		return err == nil && fn(&d)

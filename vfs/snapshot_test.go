@@ -204,19 +204,87 @@ func TestPermissionsRecallSnapshotDelegations(t *testing.T) {
 		if got := recalledAfterChmod(e.file); got != seal.Index {
 			t.Errorf("recalled seal %d, want %d", got, seal.Index)
 		}
-		if next, ok := e.b.Sealed(old); !ok || next == seal {
+		if next, ok := e.b.Sealed(old.Shared()); !ok || next == seal {
 			t.Errorf("the next seal is %v, %v; want a new one", next, ok)
 		}
+	})
+}
 
-		seal, _ = e.b.Sealed(old)
-		e.a.group.do(t, volume.Create{Dir: cluster.RootIno, Name: "d", Type: cluster.TypeDirectory, Gen: 1})
-		e.a.group.do(t, volume.BeginTraces{})
-		e.a.group.do(t, volume.Rename{FromDir: cluster.RootIno, FromName: "f", ToDir: e.a.view().DirAt("/d"), ToName: "f"})
+// A write closes an old version to all but its owner, so its delegations must end. Other writes must not cost any.
+func TestChangeRecallsDelegatedOldVersion(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		undelegated, shared := e.a.create("undelegated"), e.a.create("shared")
+		id := e.a.takeSnapshot("s")
+		e.b.wantContent(e.file.At(id), []byte("old"))
+		var w recallRecorder
+		defer e.b.Watch(&w)()
+		e.b.Sealed(shared.At(id).Shared())
+		seal, _ := e.b.Sealed(e.file.At(id))
+		recalledAfterWrite := func(f vfs.File) uint64 {
+			e.a.write(f, 0, []byte("new"))
+			time.Sleep(time.Second)
+			return w.seal.Swap(0)
+		}
+		if recalledAfterWrite(undelegated) != 0 || recalledAfterWrite(shared) != 0 {
+			t.Error("a write that closes no delegated file has caused a recall")
+		}
+		if got := recalledAfterWrite(e.file); got != seal.Index {
+			t.Errorf("the write has recalled seal %d, want %d", got, seal.Index)
+		}
+		if _, ok := e.b.Sealed(e.file.At(id)); ok {
+			t.Error("the closed version can be delegated again")
+		}
+
+		seal, _ = e.b.Sealed(shared.At(id).Shared())
+		e.a.group.do(t, volume.SetClass{Ino: cluster.RootIno, Class: cluster.Class{OldVersions: cluster.PrivateVersions}, Only: volume.FieldOldVersions})
 		time.Sleep(time.Second)
 		if got := w.seal.Load(); got != seal.Index {
-			t.Errorf("a move has recalled seal %d, want %d", got, seal.Index)
+			t.Errorf("the setting has recalled seal %d, want %d", got, seal.Index)
 		}
 	})
+}
+
+// Once its inode is freed, nothing records that a file was made private. A FIFO is freed with its name.
+func TestFreedFileStaysClosed(t *testing.T) {
+	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		created, err := e.a.Create(req(), e.a.root(), "public", vfs.CreateArgs{Type: cluster.TypeFIFO})
+		e.a.wantErrno(err, cluster.OK)
+		f := created.File
+		e.a.wantErrno(errOf(e.a.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o644}, false)), cluster.OK)
+		old := f.At(e.a.takeSnapshot("s"))
+		e.a.wantErrno(errOf(e.a.Setattr(req(), f, vfs.SetAttr{Mask: cluster.SetMode, Mode: 0o600}, false)), cluster.OK)
+		e.a.wantErrno(errOf(e.a.Remove(req(), e.a.root(), "public")), cluster.OK)
+		if _, exists := e.a.view().Inode(f.Ino); exists {
+			t.Fatal("the inode was not freed")
+		}
+		for file, want := range map[vfs.File]uint32{old: 0, old.Shared(): vfs.AccessRead} {
+			got, err := e.a.Access(vfs.NewRequest(t.Context(), vfs.Cred{UID: 7, GID: 7}), file, vfs.AccessRead)
+			if got != want || err != nil {
+				t.Errorf("%+v: got the rights %#x, %v; want %#x", file, got, err, want)
+			}
+		}
+	})
+}
+
+// JavaScript's numbers are exact only below 2^53.
+func TestInodeNumbersAreExactAndDistinct(t *testing.T) {
+	versions := []vfs.SnapshotID{0, 1, 2, 3, 1 << 16, 1<<17 - 1, vfs.SnapshotList}
+	for id := vfs.SnapshotList - 255; (vfs.File{Snapshot: id}).Control(); id++ {
+		versions = append(versions, id)
+	}
+	seen := map[vfs.Ino]vfs.File{}
+	for _, ino := range []vfs.Ino{1, 2, 1<<34 + 1, 1<<35 - 1} {
+		for _, version := range versions {
+			f := vfs.File{Ino: ino, Snapshot: version}
+			if other, taken := seen[f.ID()]; taken || f.ID() >= 1<<53 || f.Live() && f.ID() != ino {
+				t.Errorf("%+v has the number %#x; another file with it is %+v", f, f.ID(), other)
+			}
+			seen[f.ID()] = f
+		}
+	}
+	if id := (vfs.File{Ino: 1<<52 - 1, Snapshot: 1<<31 + 1}).ID(); id >= 1<<53 {
+		t.Errorf("a late file has the number %#x", id)
+	}
 }
 
 func TestSnapshotRightsOnLaggingFollower(t *testing.T) {

@@ -2,9 +2,12 @@ package vfs
 
 import (
 	"cmp"
+	"fmt"
+	"hash/crc32"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
+	"github.com/hawserfs/hawser/internal/acl"
 )
 
 // SetExport names the exported subdirectory through which r reaches its files, or with the
@@ -21,12 +24,11 @@ func (ns *namespace) checkPast(r *Request, f File, a *Attr, want uint32) error {
 	return err
 }
 
-// presentLimit returns the live attributes of f if f is in a snapshot and still exists, or those of the
-// file that has replaced f, and otherwise nil. r's user has only the rights that both those and f's own
-// attributes a grant.
+// presentLimit returns the live attributes of f if f is in a snapshot and still exists, and otherwise nil.
+// r's user has only the rights that both those and f's own attributes a grant.
 //
 // It fails with EACCES in an internal snapshot, for a directory that the user could not reach then
-// or cannot reach now, and for a file that has moved out of the user's reach. The checks apply to
+// or cannot reach now, and for another user's file that isClosed. The checks apply to
 // each use of f and not to its lookup, because the users of a client share its cached names.
 func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
 	if f.Live() || f.synthetic() || r.cred.Root() {
@@ -42,33 +44,63 @@ func (ns *namespace) presentLimit(r *Request, f File, a *Attr) (*Attr, error) {
 		err = cluster.EACCES
 	case a.Type == cluster.TypeDirectory:
 		err = cmp.Or(ns.checkPastPath(r, &t, a), ns.checkPresentPath(r, &t, a))
-	case a.UID != r.cred.UID: // whoever takes a file's name cannot lock the owner out of the old versions
-		w := ns.View.Whereabouts(a.Ino)
-		if w.Lost {
-			return nil, cluster.EACCES
-		}
-		if err = ns.checkLivePath(r, w.Dir); err == nil && w.Successor.Ino != 0 {
-			return new(w.Successor), nil
-		}
+	case a.UID != r.cred.UID:
+		err = ns.checkNotClosed(r, &t, f)
 	}
-	if present, exists := ns.replica.peek(f.At(0)); exists && err == nil {
+	if present, exists := ns.replica.peek(ns.file(a)); exists && err == nil {
 		return new(present), nil
 	}
 	return nil, err
 }
 
-// checkLivePath returns EACCES if a directory exists outside the trash, and r's user cannot reach its entries.
-func (ns *namespace) checkLivePath(r *Request, ino Ino) error {
-	dir, ok := ns.View.Inode(ino)
-	for ok = ok && !ns.View.Removed(&dir); ok; dir, ok = ns.View.Inode(dir.Parent) {
-		if !volume.Allowed(&dir, &r.cred, volume.MayExec) {
-			return cluster.EACCES
-		}
-		if dir.Ino == cluster.RootIno || ns.file(&dir) == r.export {
-			break
-		}
+// isClosed reports whether only the owner and root may use an old version of a file. old is the result of
+// snapshotTree.attr, and live is zero if the file is gone.
+//
+// Users take a file away from others in many ways, and a copy with a removal leaves no record of where the
+// contents have gone. But each way advances the file's change attribute, as do writes, links and renames.
+func isClosed(old, live *Attr) bool {
+	return old.Class.OldVersions != cluster.SharedVersions && live.Change != old.Change
+}
+
+// checkNotClosed returns EACCES if the file f of t isClosed.
+func (ns *namespace) checkNotClosed(r *Request, t *snapshotTree, f File) error {
+	if err := ns.replica.strictFor(r, f.Ino); err != nil {
+		return err
 	}
-	return nil
+	old, err := t.attr(f)
+	if live, _ := ns.View.Inode(f.Ino); err == nil && isClosed(&old, &live) {
+		return cluster.EACCES
+	}
+	return err
+}
+
+// showPast is show for a file that is not live.
+//
+// A client keeps the answers of ACCESS, and the handles of a directory's entries, until the change attribute moves,
+// or in NFSv3 the ctime. Both therefore get an offset that follows what the live tree contributes to those answers.
+// The live file's own times would also move with each write.
+func (e *env) showPast(a Attr) Attr {
+	var limits []byte
+	live, exists := e.View.Inode(a.Ino)
+	live.Class = a.Class // a already has the present setting
+	if exists && volume.PermissionsOf(&live) != volume.PermissionsOf(&a) {
+		limits = fmt.Append(limits, volume.PermissionsOf(&live))
+	}
+	if a.Class.OldVersions == cluster.SharedVersions {
+		limits = append(limits, "shared"...)
+	} else if a.Type != cluster.TypeDirectory && isClosed(&a, &live) {
+		limits = append(limits, "closed"...)
+	}
+	a.Change, a.Kept = a.Change<<changeShift, cluster.Kept{}
+	if limits != nil {
+		offset := 1 + crc32.ChecksumIEEE(limits)%(1<<changeShift-1)
+		a.Change += uint64(offset)
+		a.Ctime += cluster.Time(offset)
+	}
+	if a.ACL != "" {
+		a.Mode = acl.VisibleMode(&a)
+	}
+	return a
 }
 
 // checkPresentPath returns EACCES if r's user cannot reach the place where a directory of t is now.

@@ -9,7 +9,7 @@ import (
 
 // A SnapshotID names one snapshot of a volume. Zero means the live tree.
 //
-// A File in a snapshot has the Ino and Gen of the live file, but shares no opens
+// A File in a snapshot has the Ino and Gen of the live file (but see Shared), and shares no opens
 // or locks with it. Changing it fails with EROFS, and reading it with ESTALE once the snapshot
 // is deleted. Shared locks and opens for reading always succeed and are not stored.
 type SnapshotID = cluster.SnapshotID
@@ -23,8 +23,8 @@ const (
 )
 
 // A SnapshotFinder is a SealFS that reports each snapshot as a sealed tree. Deleting the
-// snapshot, or changing the permissions of a live file that it has, calls SealWatcher.Unsealing once,
-// and does not wait for the delegations.
+// snapshot, or a change of a live file that can take rights to its old version away, calls
+// SealWatcher.Unsealing once, and does not wait for the delegations.
 type SnapshotFinder interface {
 	// FindInSnapshot is like SealFinder.FindSealed for a file in a snapshot.
 	FindInSnapshot(r *Request, volume VolumeID, snapshot SnapshotID, ino Ino) (File, SealID, error)
@@ -39,15 +39,27 @@ func (f File) At(id SnapshotID) File {
 	return f
 }
 
+// Shared returns the File that an old version has in a tree with cluster.SharedVersions. A file's handle leads to no
+// directory, so the lookup records the setting in the handle, by inverting the generation. f must not be a directory.
+func (f File) Shared() File {
+	f.Gen = ^f.Gen
+	return f
+}
+
+// isShared reports whether f is the Shared form of a file with the attributes a.
+func isShared(f File, a *Attr) bool { return a.Type != cluster.TypeDirectory && f.Gen == ^a.Gen }
+
+// idBits bounds the inode numbers that clients see. JavaScript rounds larger ones, and then takes
+// different files for links to one.
+const idBits = 53
+
 // ID returns the inode number that clients see. It differs between the versions of a file,
-// or cp and diff would take them for the same. The snapshot's bits grow down from bit 61,
-// so IDs are unique for, say, 2^42 inodes and 2^20 snapshots in the life of a volume.
+// or cp and diff would take them for the same. The highest bit marks a synthetic file. A snapshot's bits grow down
+// from the next one, so IDs are unique for, say, 2^35 inodes and 2^17 snapshots in the life of a volume.
 func (f File) ID() Ino {
-	switch {
-	case f.Live():
-		return f.Ino
-	case f.synthetic():
-		return f.Ino ^ 1<<62 ^ Ino(SnapshotList-f.Snapshot)<<54
+	const syntheticBit, entryShift = idBits - 1, idBits - 9
+	if f.synthetic() {
+		return f.Ino ^ 1<<syntheticBit ^ Ino(SnapshotList-f.Snapshot)<<entryShift
 	}
-	return f.Ino ^ Ino(bits.Reverse64(uint64(f.Snapshot))>>2)
+	return f.Ino ^ Ino(bits.Reverse64(uint64(f.Snapshot))>>(64-syntheticBit))
 }

@@ -10,8 +10,9 @@ import (
 )
 
 // snapshotSeals presents a volume's snapshots as sealed trees, so that their files are
-// delegated. It recalls the delegations of a snapshot when that is deleted, and when one of its
-// files gets other permissions, because the holder of a delegation does not ask for those again.
+// delegated. It recalls the delegations of a snapshot when that is deleted, when one of its
+// files gets other permissions, and when a change closes a delegated old version (see isClosed),
+// because the holder of a delegation does not ask for its users' rights again.
 type snapshotSeals struct {
 	*env
 	watchers *watchList
@@ -22,7 +23,15 @@ type snapshotSeals struct {
 	used     map[SnapshotID]SealID // the snapshots that may have delegations
 	recalls  map[SnapshotID]uint64 // how often a snapshot's seal has ended, so that the next seal is another
 	outdated Ino                   // the oldest inode that has got other permissions since the last recall, or 0
+	// watched has a bit for each live file whose next change closes a delegated old version, or is nil if there is none.
+	// Without it, every write in the volume would cause a recall. Files that share a bit cost only a needless recall.
+	watched *[watchedBits / 8]byte
 }
+
+const watchedBits = 1 << 20
+
+// watchedBit returns the place of an inode in snapshotSeals.watched.
+func watchedBit(ino Ino) (index Ino, mask byte) { return ino % watchedBits / 8, 1 << (ino % 8) }
 
 // recallShift places snapshotSeals.recalls above the log index in a SealID.
 const recallShift = 44
@@ -37,6 +46,44 @@ func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
 	defer x.mu.Unlock()
 	x.used[id] = SealID{Volume: x.ID, Index: s.Index + x.recalls[id]<<recallShift}
 	return x.used[id], true
+}
+
+// sealOfFile is sealOf for a file that may be delegated. A file that isClosed may not, because the delegation would
+// serve all users of its client, and might have been granted by a failed node before the change.
+func (x *snapshotSeals) sealOfFile(f File) (SealID, bool) {
+	seal, ok := x.sealOf(f.Snapshot)
+	t, err := x.View.At(f.Snapshot)
+	if !ok || err != nil {
+		return SealID{}, false
+	}
+	old, _ := t.Inode(f.Ino)
+	if old.Type != cluster.TypeRegular || isShared(f, &old) {
+		return seal, true
+	}
+	x.watch(f.Ino) // after sealOf, so that whatever clears the watch also ends this seal
+	live, _ := x.View.Inode(f.Ino)
+	return seal, !isClosed(&old, &live)
+}
+
+// watch makes the next change of a live file end the seals.
+func (x *snapshotSeals) watch(ino Ino) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.watched == nil {
+		x.watched = new([watchedBits / 8]byte)
+	}
+	index, mask := watchedBit(ino)
+	x.watched[index] |= mask
+}
+
+// changed ends the seals of all snapshots if a file is watched. It does not block.
+func (x *snapshotSeals) changed(ino Ino) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if index, mask := watchedBit(ino); x.watched != nil && x.watched[index]&mask != 0 {
+		x.watched, x.outdated = nil, cluster.RootIno
+		x.wake.Notify()
+	}
 }
 
 // permissionsChanged ends the seals of the snapshots that may have an inode. It does not block.

@@ -43,7 +43,7 @@ type volumeLifecycle struct {
 func (vl *volumeLifecycle) format(v *Volume) error {
 	return vl.step("formatting a volume", func(ctx context.Context) error {
 		c := formatCommand(v.Info)
-		c.OneOrder, c.Traces = true, true
+		c.OneOrder, c.Traces = true, vl.local.Level() < volume.FeatureDropTraces.Level
 		_, err := propose(ctx, v.Group, c)
 		return err
 	})

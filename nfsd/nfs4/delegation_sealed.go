@@ -101,6 +101,10 @@ func (c *compound) restoreSealed(sid state.Stateid) proto.Status {
 	mu.Lock()
 	defer mu.Unlock()
 	d := c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(f.Volume), seal)
+	if d == nil && !f.Live() { // only the stateid's MAC tells which of the two handles the client has
+		f = f.Shared()
+		d = c.p.state.RestoreSealed(c.client, sid, f, c.view.Scopes(f.Volume), seal)
+	}
 	if d == nil {
 		return proto.OK
 	}

@@ -26,12 +26,15 @@ func TestSnapshotDirectory(t *testing.T) {
 		t.Helper()
 		k.run(testtier.Guard, fmt.Sprintf("# %s\n%s%s", firstLine(script), browseShell, script))
 	}
-	on(v4, "mkdir d")
+	on(v4, "mkdir d p; echo old >p/f")
+	c.must(1, "class", "set", "/main/d", "old_versions=shared")
 	c.must(1, "export", "set", "/main/d", "*(rw,no_root_squash,insecure,pnfs)")
 	on(v4, `mkdir d/sub real0 real1; cd d; head -c 9000000 /dev/urandom >big; head -c 300000 big >large; echo old >sub/f; ln -s f sub/soft
 		echo x >sub/acl; chmod 600 sub/acl; nfs4_setfacl -a A::2002:R,A::2004:R sub/acl; setfattr -n user.a -v old sub/f
 		describe . >../want; md5sum <big >../big.sum`)
 	c.must(3, "snapshot", "create", "/main", "s")
+	// Outside d, a change closes an old version, also to a user whose client has it delegated.
+	on(v4, `as 2002 cat p/.snapshot/s/f; echo new >>p/f; while as 2002 cat p/.snapshot/s/f; do sleep 0.1; done; refused 2002 cat p/.snapshot/s/f`)
 	on(v4, "cd d; rm large big; echo new >sub/f; nfs4_setfacl -s A::2002:R,A::2003:R sub/acl; setfattr -n user.a -v new sub/f")
 	on(v3, fmt.Sprintf(`cd /; umount /mnt/nfs; mkdir /tmp/3 /tmp/4.0; mount -t nfs -o vers=3,nolock %[1]s:/main /mnt/nfs
 		for v in 3 4.0; do mount -t nfs -o vers=$v,nolock %[1]s:/main/d/.snapshot/s /tmp/$v; describe /tmp/$v | diff - /mnt/nfs/want; done`, floating(2)))

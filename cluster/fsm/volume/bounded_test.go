@@ -349,6 +349,7 @@ func (w *world) measureSeals() {
 
 func (w *world) measureSnapshots() {
 	w.try("", CreateSnapshot{Name: "second"})
+	w.try("a drop", BeginTraces{Drop: true})
 	w.try("", BeginTraces{})
 	w.try("", PinSnapshots{Dir: w.dir, IDs: []SnapshotID{1}})
 	w.try("a clone", IfUnchanged{w.sparse, w.attrOf(w.sparse).Change, Clone{Src: w.big, Dst: w.sparse, Snapshot: 1}})

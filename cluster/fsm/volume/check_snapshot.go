@@ -65,7 +65,6 @@ func (c *checker) checkSnapshots() {
 			c.snapshotf("pin %x is corrupt", key)
 		}
 	})
-	c.checkTraces()
 	c.checkHistory(readable, deleting)
 	if len(readable) > 0 {
 		c.checkSnapshotTotals(readable)

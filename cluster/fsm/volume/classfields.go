@@ -14,9 +14,20 @@ const (
 	FieldConsistency ClassFields = 1 << iota
 	FieldUnit
 	FieldReadAhead
+	FieldOldVersions
 
-	allClassFields = FieldConsistency | FieldUnit | FieldReadAhead
+	allClassFields = FieldConsistency | FieldUnit | FieldReadAhead | FieldOldVersions
 )
+
+var featureOldVersions = fsm.Feature{Name: "settings of old_versions", Level: cluster.Level12}
+
+// CheckClassLevel returns an error if a cluster at that level must not store c.
+func CheckClassLevel(c cluster.Class, level cluster.Level) error {
+	if c.OldVersions == cluster.InheritedVersions {
+		return nil
+	}
+	return featureOldVersions.Check(level)
+}
 
 // Merge returns c with the fields f of from.
 func (f ClassFields) Merge(c, from cluster.Class) cluster.Class {
@@ -28,6 +39,9 @@ func (f ClassFields) Merge(c, from cluster.Class) cluster.Class {
 	}
 	if f&FieldReadAhead != 0 {
 		c.ReadAhead = from.ReadAhead
+	}
+	if f&FieldOldVersions != 0 {
+		c.OldVersions = from.OldVersions
 	}
 	return c
 }

@@ -11,7 +11,7 @@ type Format struct {
 	// OneOrder makes a name's cookie independent of its directory, as on ext4, because programs pair the listings
 	// of two directories without sorting them.
 	OneOrder bool
-	// Traces has the effect of BeginTraces.
+	// Traces has the effect of BeginTraces. It is set only below the level of FeatureDropTraces.
 	Traces bool
 }
 

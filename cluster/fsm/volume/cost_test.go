@@ -34,7 +34,7 @@ func newCostRig(t *testing.T) *costRig {
 	c := &costRig{t: t, dir: t.TempDir(), rnd: rand.New(rand.NewPCG(1, 2))}
 	t.Cleanup(c.close)
 	c.open(256 << 20)
-	c.apply(c.entry(Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 3}, Traces: true}))
+	c.apply(c.entry(Format{HashKey: [16]byte{1, 2, 3}, Mode: 0o777, Class: cluster.Class{Copies: 3}}))
 	id, err := fsm.DecodeOpenWriter(c.apply(c.entry(&fsm.OpenWriter{Node: "n1", Nonce: 1}))[0])
 	if err != nil {
 		t.Fatal(err)

@@ -195,7 +195,7 @@ func (c *Create) newInode(tx *fsm.Tx, dir *inode) (inode, cluster.SetMask, clust
 		Atime: now,
 		Mtime: now,
 		Btime: now,
-		Class: dir.Class,
+		Class: dir.Class.Inherited(),
 	}
 	n.touch(tx)
 	inherited := dir.Mode&cluster.ModeSetGID != 0

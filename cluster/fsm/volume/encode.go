@@ -105,18 +105,23 @@ func appendClass(dst []byte, c cluster.Class) []byte {
 		dst[at] |= hasRemote
 		dst = codec.AppendUvarint(codec.AppendUvarint(dst, uint64(c.Remote)), uint64(c.RemoteAfter))
 	}
+	if c.OldVersions != cluster.InheritedVersions {
+		dst[at] |= hasOldVersions
+		dst = append(dst, byte(c.OldVersions))
+	}
 	return dst
 }
 
 // Flags for the optional parts that follow. A replica set has only the first two.
 const (
-	hasCode      = 0x80
-	hasDisk      = 0x40
-	hasUnit      = 0x20
-	hasMinCopies = 0x10
-	hasReadAhead = 0x08
-	hasRemote    = 0x04
-	classFlags   = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead | hasRemote
+	hasCode        = 0x80
+	hasDisk        = 0x40
+	hasUnit        = 0x20
+	hasMinCopies   = 0x10
+	hasReadAhead   = 0x08
+	hasRemote      = 0x04
+	hasOldVersions = 0x02
+	classFlags     = hasCode | hasDisk | hasUnit | hasMinCopies | hasReadAhead | hasRemote | hasOldVersions
 )
 
 // partsOf returns the flags for the parts that appendParts appends. A class or set without a
@@ -177,6 +182,11 @@ func decodeClass(d *codec.Dec) cluster.Class {
 	if flags&hasRemote != 0 {
 		if c.Remote, c.RemoteAfter = cluster.RemoteID(d.Uvarint32()), d.Uvarint32(); c.Remote == 0 {
 			d.Fail()
+		}
+	}
+	if flags&hasOldVersions != 0 {
+		if c.OldVersions = cluster.OldVersions(d.Uint8()); c.OldVersions != cluster.PrivateVersions && c.OldVersions != cluster.SharedVersions {
+			d.FailUnknown()
 		}
 	}
 	return c

@@ -222,8 +222,9 @@ func again[C appender](t *testing.T, decode func([]byte) (any, error)) {
 	kinds := rapid.Uint8().Filter(func(kind uint8) bool { return kind != stateOpenSeq })
 	gen := rapid.MakeCustom[C](rapid.MakeConfig{
 		Fields: map[reflect.Type]map[string]*rapid.Generator[any]{
-			reflect.TypeFor[State]():      {"Kind": kinds.AsAny()},
-			reflect.TypeFor[fsm.Origin](): {"Op": rapid.Uint16Max(fsm.MaxOps - 1).AsAny()},
+			reflect.TypeFor[cluster.Class](): {"OldVersions": rapid.SampledFrom([]cluster.OldVersions{0, 1, 2}).AsAny()},
+			reflect.TypeFor[State]():         {"Kind": kinds.AsAny()},
+			reflect.TypeFor[fsm.Origin]():    {"Op": rapid.Uint16Max(fsm.MaxOps - 1).AsAny()},
 		},
 	})
 	rapid.Check(t, func(t *rapid.T) {

@@ -43,7 +43,7 @@ type Update struct {
 	Attr  cluster.Attr // of UpdateInode
 	Value string       // a symbolic link's target, an attribute's value or an entry's name
 	Child cluster.Ino  // of UpdateEntry
-	// WholeClass gives the inode all of Attr.Class, and not only its consistency and read-ahead.
+	// WholeClass gives the inode all of Attr.Class, and not only its consistency, read-ahead and OldVersions.
 	WholeClass bool
 
 	// UpdateData maps Extents, which lie within cluster.MaxBlob bytes from Pos. One with
@@ -239,7 +239,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 		noteTrash(tx, u.Ino, is)
 	}
 	class, used := n.Class, n.Used
-	class.Consistency, class.ReadAhead = u.Attr.Class.Consistency, u.Attr.Class.ReadAhead
+	class = (FieldConsistency | FieldReadAhead | FieldOldVersions).Merge(class, u.Attr.Class)
 	emitPermissions(tx, &n.Attr, &u.Attr)
 	n.Attr, n.Target = u.Attr, u.Value
 	n.Ino, n.Class, n.Used = u.Ino, class, used

@@ -32,16 +32,18 @@ func Allowed(a *cluster.Attr, cred *cluster.Cred, want uint32) bool {
 	return want&^bits == 0
 }
 
-// Permissions are the attributes that decide who can use an object. Only a directory has a Parent.
+// Permissions are the attributes that decide who can use an object or its old versions. Only a directory has
+// a Parent and OldVersions.
 type Permissions struct {
 	UID, GID, Mode uint32
 	ACL            cluster.ACL
 	Parent         cluster.Ino
+	OldVersions    cluster.OldVersions
 }
 
 // PermissionsOf returns the Permissions among the attributes a.
 func PermissionsOf(a *cluster.Attr) Permissions {
-	return Permissions{a.UID, a.GID, a.Mode, a.ACL, a.Parent}
+	return Permissions{a.UID, a.GID, a.Mode, a.ACL, a.Parent, a.Class.OldVersions}
 }
 
 // EventPermissions reports that an inode has got other Permissions, or is in another directory.

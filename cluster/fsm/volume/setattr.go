@@ -220,7 +220,9 @@ func applySetClass(tx *fsm.Tx, _ *fsm.Envelope, c *SetClass, dst []byte) ([]byte
 		storeInode(tx, &n)
 		return AttrResult{Attr: n.Attr}.AppendTo(dst), cluster.OK
 	}
+	before := n.Attr
 	n.Class = c.Class
+	emitPermissions(tx, &before, &n.Attr)
 	if !sealState(tx, n.Seal).Active() && !isMirror(tx) { // a read-only tree can still be converted
 		n.touch(tx)
 	}

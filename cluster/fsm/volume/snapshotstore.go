@@ -16,7 +16,7 @@ const (
 	snapshotNames    = 'n' // name: the key of a readable snapshot
 	snapshotRestores = 'r' // id
 	snapshotRecords  = 's' // id
-	snapshotTraces   = 't' // ino: see trace.go
+	snapshotTraces   = 't' // ino: see replay_trace.go
 	snapshotVacated  = 'v' // directory, name, ino: an index of the traces
 )
 

@@ -39,6 +39,22 @@ func (v SnapshotView) Err() error {
 	return nil
 }
 
+// SharesOldVersions reports whether a directory of the snapshot is in a tree with cluster.SharedVersions. The nearest
+// directory with a setting decides. The directories are those of the snapshot, so that nobody opens a tree's past
+// by moving the tree. Each counts with its present setting, or with its preserved one if it has been deleted.
+func (v SnapshotView) SharesOldVersions(dir cluster.Ino) bool {
+	for a, ok := v.Inode(dir); ok; a, ok = v.Inode(a.Parent) {
+		setting := a.Class.OldVersions
+		if live, exists := v.live.Inode(a.Ino); exists && live.Gen == a.Gen {
+			setting = live.Class.OldVersions
+		}
+		if setting != cluster.InheritedVersions || a.Ino == cluster.RootIno {
+			return setting == cluster.SharedVersions
+		}
+	}
+	return false
+}
+
 // liveOnlyPrefixes are the first bytes of the keys that a snapshot hides.
 const liveOnlyPrefixes = string(prefixLock) + string(prefixState) + string(prefixSeal) + string(prefixUnlinked)
 

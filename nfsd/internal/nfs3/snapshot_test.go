@@ -182,8 +182,8 @@ func TestSnapshotRespectsPresentPermissions(t *testing.T) {
 		"ancestor's mode":    {func(x tree) []fsm.Body { return []fsm.Body{set(x.home, private)} }, false, true},
 		"ancestor's ACL":     {func(x tree) []fsm.Body { return []fsm.Body{set(x.proj, denyUser2)} }, false, true},
 		"moved":              {func(x tree) []fsm.Body { return []fsm.Body{move(x)} }, false, true},
-		"deleted":            {deleted, true, true},
-		"deleted, and moved": {func(x tree) []fsm.Body { return append(deleted(x), move(x)) }, false, true},
+		"deleted":            {deleted, true, false},
+		"deleted, and moved": {func(x tree) []fsm.Body { return append(deleted(x), move(x)) }, false, false},
 		"in the trash":       {func(x tree) []fsm.Body { return []fsm.Body{trash(x)} }, true, true},
 		"closed, then trash": {func(x tree) []fsm.Body { return []fsm.Body{set(x.proj, private), set(x.f, private), trash(x)} }, false, false},
 		"trash, then closed": {func(x tree) []fsm.Body { return []fsm.Body{trash(x), set(x.home, private)} }, false, true},
@@ -213,161 +213,106 @@ func TestSnapshotRespectsPresentPermissions(t *testing.T) {
 	}
 }
 
-// TestSnapshotFollowsName replaces and moves the file f of user 1, after user 2 has got the handle of its old version.
-// The traces of those changes must end with the snapshot.
-func TestSnapshotFollowsName(t *testing.T) {
-	rename := func(r *rig, from, to string) { r.ok(procRename, r.root, from, r.root, to) }
-	replace := func(r *rig, mode uint32) {
-		r.create("new", mode)
-		rename(r, "new", "f")
-	}
-	hide := func(r *rig, name string) {
-		r.ok(procRename, r.root, name, r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
-	}
-	moveByLink := func(r *rig) {
-		r.ok(procLink, r.lookup(r.root, "f"), r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
-		r.ok(procRemove, r.root, "f")
-	}
-	saveWithBackup := func(r *rig) {
-		rename(r, "f", "f~")
-		r.create("f", 0o644)
-		r.ok(procRemove, r.root, "f~")
-	}
-	trash := func(r *rig) cluster.Ino {
-		ino := r.file(r.lookup(r.root, "f")).Ino
-		r.group.do(volume.RemoveTree{Dir: cluster.RootIno, Name: "f", Ino: ino, Path: "/f", Due: 1 << 62})
-		return ino
+func (r *rig) setOldVersions(dir cluster.Ino, o cluster.OldVersions) {
+	r.group.do(volume.SetClass{Ino: dir, Class: cluster.Class{OldVersions: o}, Only: volume.FieldOldVersions})
+}
+
+// TestChangeClosesOldVersion changes the public file f of user 1, after user 2 has got the handle of its old version.
+// Any change closes that version to user 2, unless the tree shares its old versions.
+func TestChangeClosesOldVersion(t *testing.T) {
+	chmod := func(r *rig, f []byte) { r.ok(procSetattr, f, withMode(0o600), 0) }
+	remove := func(r *rig, _ []byte) { r.ok(procRemove, r.root, "f") }
+	private := func(r *rig) []byte { return r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque }
+	trash := func(r *rig, f []byte) {
+		r.group.do(volume.RemoveTree{Dir: cluster.RootIno, Name: "f", Ino: r.file(f).Ino, Path: "/f", Due: 1 << 62})
 	}
 	for name, c := range map[string]struct {
-		change func(r *rig)
-		reads  bool
+		change             func(r *rig, f []byte)
+		reads, readsShared bool
 	}{
-		"replaced by a public file":  {func(r *rig) { replace(r, 0o644) }, true},
-		"replaced by a private file": {func(r *rig) { replace(r, 0o600) }, false},
-		"replaced twice, then closed": {func(r *rig) {
-			replace(r, 0o644)
-			replace(r, 0o644)
-			r.ok(procSetattr, r.lookup(r.root, "f"), withMode(0o600), 0)
-		}, false},
-		"renamed, then replaced": {func(r *rig) {
-			rename(r, "f", "f~")
-			r.create("f", 0o600)
-			r.ok(procRemove, r.root, "f~")
-		}, false},
-		"removed, and created by another user": {func(r *rig) {
-			r.ok(procRemove, r.root, "f")
-			r.uid = 3
-			r.create("f", 0o600)
-		}, false},
-		"put into the trash, and created again": {func(r *rig) {
-			trash(r)
-			r.create("f", 0o600)
-		}, false},
-		"put into the trash": {func(r *rig) { trash(r) }, true},
-		"restored from the trash out of reach": {func(r *rig) {
-			private := r.file(r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque)
-			r.group.do(volume.UndoRemoval{Ino: trash(r), Dir: private.Ino, Name: "f"})
-		}, false},
-		"removed": {func(r *rig) { r.ok(procRemove, r.root, "f") }, true},
-		"rotated": {func(r *rig) {
-			rename(r, "f", "f.1")
-			r.create("f", 0o600)
-		}, true},
-		"moved out of reach": {func(r *rig) { hide(r, "f") }, false},
-		"replaced, then moved out of reach": {func(r *rig) {
-			replace(r, 0o644)
-			hide(r, "f")
-		}, false},
-		"replaced, then renamed": {func(r *rig) {
-			replace(r, 0o644)
-			rename(r, "f", "g")
-		}, true},
-		"replaced by a private file, then renamed twice": {func(r *rig) {
-			replace(r, 0o600)
-			rename(r, "f", "g")
-			rename(r, "g", "h")
-		}, false},
-		"saved twice": {func(r *rig) {
-			saveWithBackup(r)
-			saveWithBackup(r)
-		}, true},
-		"saved twice, moved out of reach, and its name used again": {func(r *rig) {
-			saveWithBackup(r)
-			saveWithBackup(r)
-			hide(r, "f")
-			r.create("f", 0o644)
-			saveWithBackup(r)
-		}, false},
-		"moved out of reach as a link": {moveByLink, false},
-		"replaced, then moved out of reach as a link": {func(r *rig) {
-			replace(r, 0o644)
-			moveByLink(r)
-		}, false},
-		"renamed, saved, then closed": {func(r *rig) {
-			rename(r, "f", "g")
-			r.create("f", 0o644)
-			rename(r, "g", "g~")
-			r.create("g", 0o600)
-			r.ok(procRemove, r.root, "g~")
-		}, false},
-		"closed, and its backup removed after another snapshot": {func(r *rig) {
-			rename(r, "f", "f~")
-			r.create("f", 0o600)
-			r.group.do(volume.CreateSnapshot{Name: "later"})
-			r.ok(procRemove, r.root, "f~")
-		}, false},
-		"closed, and its backup rotated away": {func(r *rig) {
-			rename(r, "f", "1")
-			r.create("f", 0o600)
-			rename(r, "1", "2")
-			rename(r, "2", "3")
-			rename(r, "3", "4")
-			r.ok(procRemove, r.root, "4")
-		}, false},
-		"moved out of reach before its backup is removed": {func(r *rig) {
-			rename(r, "f", "backup")
-			r.create("f", 0o644)
-			rename(r, "backup", "older")
-			saveWithBackup(r)
-			hide(r, "f")
-			r.ok(procRemove, r.root, "older")
-		}, false},
-		"saved with a backup in a private directory": {func(r *rig) {
-			hide(r, "f")
-			r.create("f", 0o644)
-			r.ok(procRemove, r.lookup(r.root, "private"), "f")
-		}, true},
-		"renamed, then moved out of reach as a link": {func(r *rig) {
-			rename(r, "f", "g")
-			rename(r, "g", "f")
-			moveByLink(r)
-		}, false},
-		"a new link removed": {func(r *rig) {
-			r.ok(procLink, r.lookup(r.root, "f"), r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque, "f")
-			r.ok(procRemove, r.lookup(r.root, "private"), "f")
-		}, true},
-		"one of two names moved": {func(r *rig) {
-			r.ok(procLink, r.lookup(r.root, "f"), r.root, "link")
-			hide(r, "link")
-		}, true},
+		"unchanged": {func(*rig, []byte) {}, true, true},
+		"read":      {func(r *rig, f []byte) { r.group.do(volume.Touch{Inos: []cluster.Ino{r.file(f).Ino}, Atime: 1 << 62}) }, true, true},
+		"written":   {func(r *rig, f []byte) { r.ok(procWrite, f, uint64(0), 1, 2, "x") }, false, true},
+		"closed":    {chmod, false, false},
+		"removed":   {remove, false, true},
+		"replaced": {func(r *rig, _ []byte) {
+			r.create("new", 0o644)
+			r.ok(procRename, r.root, "new", r.root, "f")
+		}, false, true},
+		"moved":                     {func(r *rig, _ []byte) { r.ok(procRename, r.root, "f", private(r), "f") }, false, true},
+		"linked":                    {func(r *rig, f []byte) { r.ok(procLink, f, private(r), "f") }, false, true},
+		"in the trash":              {trash, false, true},
+		"closed, then in the trash": {func(r *rig, f []byte) { chmod(r, f); trash(r, f) }, false, false},
 	} {
-		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
-			r.uid = 1
-			f := r.file(r.create("f", 0o644))
-			r.group.do(volume.CreateSnapshot{Name: "s"})
-			old := r.walk(r.root, ".snapshot/s/f")
-			c.change(r)
-			r.wantReader("another user", 2, old, c.reads)
-			r.wantReader("the owner", 1, old, true)
-
-			view := volume.View{Reader: r.group.Reader()}
-			for _, s := range view.Snapshots() {
-				r.group.do(volume.DeleteSnapshot{ID: s.ID}, volume.SweepSnapshot{ID: s.ID})
-			}
-			equal(t, "the traced directory after the sweep", view.Whereabouts(f.Ino).Dir, 0)
-		})
+		for setting, reads := range map[cluster.OldVersions]bool{cluster.InheritedVersions: c.reads, cluster.SharedVersions: c.readsShared} {
+			t.Run(name+", "+setting.String(), func(t *testing.T) {
+				r := newRig(t)
+				r.uid = 1
+				f := r.create("f", 0o644)
+				r.group.do(volume.CreateSnapshot{Name: "s"})
+				r.setOldVersions(cluster.RootIno, setting)
+				old := r.walk(r.root, ".snapshot/s/f")
+				before := r.attr(old).Ctime
+				c.change(r, f)
+				r.failOver()
+				r.wantReader("another user", 2, old, reads)
+				r.wantReader("the owner", 1, old, true)
+				r.wantReader("root", 0, old, true)
+				equal(t, "the ctime has stayed, and with it a client's cache", r.attr(old).Ctime == before, reads)
+			})
+		}
 	}
+}
+
+// TestOldVersionsSettingCoversTree deletes files after a snapshot, and only then changes the settings above them.
+func TestOldVersionsSettingCoversTree(t *testing.T) {
+	r := newRig(t)
+	r.uid = 1
+	mkdir := func(dir []byte, name string) []byte { return r.ok(procMkdir, dir, name, withMode(0o755)).opaque }
+	team, home := mkdir(r.root, "team"), mkdir(r.root, "home")
+	sub := mkdir(team, "sub")
+	for _, dir := range [][]byte{sub, home} {
+		r.ok(procCreate, dir, "f", 1, withMode(0o644))
+	}
+	r.ok(procCreate, sub, "key", 1, withMode(0o600))
+	r.group.do(volume.CreateSnapshot{Name: "s"})
+	r.ok(procRemove, sub, "f")
+	r.ok(procRemove, sub, "key")
+	r.ok(procRemove, home, "f")
+	past := r.walk(r.root, ".snapshot/s")
+	oldSub := r.walk(past, "team/sub")
+	ctime, fileid := r.attr(oldSub).Ctime, r.attr(r.lookup(oldSub, "f")).fileid
+	change := func(when string, dir []byte, to cluster.OldVersions, reads bool) {
+		t.Helper()
+		r.setOldVersions(r.file(dir).Ino, to)
+		f := r.lookup(oldSub, "f")
+		r.wantReader(when, 2, f, reads)
+		r.wantReader(when+", a private file", 2, r.lookup(oldSub, "key"), false)
+		r.wantReader(when+", another tree", 2, r.walk(past, "home/f"), false)
+		equal(t, when+": the fileid", r.attr(f).fileid, fileid)
+		for _, e := range r.ok(procReaddirplus, oldSub, uint64(0), uint64(0), 4096, 4096).entries[2:] {
+			equal(t, when+": the listed handle of "+e.name, string(e.handle), string(r.lookup(oldSub, e.name)))
+		}
+		equal(t, when+": the directory's ctime has moved, so that clients look again", r.attr(oldSub).Ctime != ctime, true)
+		ctime = r.attr(oldSub).Ctime
+	}
+	change("shared above", team, cluster.SharedVersions, true)
+	r.ok(procRename, r.root, "home", team, "home")
+	change("private below", sub, cluster.PrivateVersions, false)
+	change("inherited again", sub, cluster.InheritedVersions, true)
+
+	r.uid = 1
+	newer := mkdir(team, "newer")
+	r.ok(procCreate, newer, "f", 1, withMode(0o644))
+	r.group.do(volume.CreateSnapshot{Name: "t"})
+	r.ok(procRemove, newer, "f")
+	change("no longer shared", team, cluster.InheritedVersions, false)
+	r.wantReader("in a directory that was made while the tree was shared", 2, r.walk(r.root, ".snapshot/t/team/newer/f"), false)
+	for _, name := range []string{"sub", "home", "newer"} {
+		r.ok(procRmdir, team, name)
+	}
+	r.ok(procRmdir, r.root, "team")
+	r.wantReader("a deleted tree has its preserved setting", 2, r.walk(r.root, ".snapshot/t/team/newer/f"), true)
 }
 
 // A client asks for its users' rights again only if the ctime has moved.
@@ -385,24 +330,7 @@ func TestSnapshotFollowsChown(t *testing.T) {
 	after := r.attr(old).Ctime
 	equal(t, "the ctime has moved", after != before, true)
 	r.ok(procSetattr, f, withSize(1), 0)
-	equal(t, "the ctime after a change of the live data", r.attr(old).Ctime, after)
-}
-
-// A client keeps a refusal too, so the ctime must also move when the file comes back.
-func TestSnapshotShowsMove(t *testing.T) {
-	r := newRig(t)
-	r.create("f", 0o644)
-	private := r.ok(procMkdir, r.root, "private", withMode(0o700)).opaque
-	r.group.do(volume.CreateSnapshot{Name: "s"})
-	old := r.walk(r.root, ".snapshot/s/f")
-	before := r.attr(old).Ctime
-	r.ok(procRename, r.root, "f", r.root, "g")
-	equal(t, "the ctime after a rename within the directory", r.attr(old).Ctime, before)
-	r.ok(procRename, r.root, "g", private, "f")
-	hidden := r.attr(old).Ctime
-	equal(t, "the ctime has moved with the file", hidden != before, true)
-	r.ok(procRename, private, "f", r.root, "f")
-	equal(t, "the ctime has moved with the file's return", r.attr(old).Ctime != hidden, true)
+	equal(t, "the ctime after a further change of the live file", r.attr(old).Ctime, after)
 }
 
 func TestInternalSnapshotsAreForRoot(t *testing.T) {

@@ -61,6 +61,8 @@ type Class struct {
 	MinCopies *uint8 `json:"min_copies,omitempty"`
 	// ReadAhead is adaptive, none, or 1MiB to 64MiB. Replies omit adaptive, the default.
 	ReadAhead string `json:"readahead,omitempty"`
+	// OldVersions is inherit, private or shared. Replies omit inherit, the default.
+	OldVersions string `json:"old_versions,omitempty"`
 	// Convert also applies the class to the existing files below the directory.
 	Convert bool `json:"convert,omitempty"`
 	// Conversion is the id of the conversion that was started.

@@ -244,6 +244,28 @@ func TestPermissionsOfDirectoryInUse(t *testing.T) {
 	c.wantRefusal("directories: [{path: /main/set, mode: 700}]", "is sealed")
 }
 
+// TestOldVersionsOfTree opens the past of a directory in use only with consent. A dump names only the top of the tree.
+func TestOldVersionsOfTree(t *testing.T) {
+	c := startCluster(t)
+	c.apply("directories: [{path: /main/team/older}]")
+	const file = "classes: [{path: /main/team, old_versions: shared}]\ndirectories: [{path: /main/team/newer}]"
+	if err := c.plan(file).Run(t.Context(), apply.Options{}); !errors.Is(err, apply.ErrRisk) {
+		t.Errorf("got %v, want ErrRisk", err)
+	}
+	check(t, c.plan(file).Run(t.Context(), apply.Options{AllowRisk: true}))
+	c.wantNoDiff(file)
+	if roots, err := c.ClassRoots(t.Context(), "/main"); err != nil || len(roots) != 1 {
+		t.Errorf("got the class roots %v, %v; want only /main/team", roots, err)
+	}
+	if dump := c.dump(); strings.Count(dump, "old_versions") != 1 || !strings.Contains(dump, "old_versions: shared") {
+		t.Errorf("got the dump %s", dump)
+	}
+	c.apply("classes: [{path: /main/team, old_versions: inherit}]")
+	if class, err := c.Class(t.Context(), "/main/team"); err != nil || class.OldVersions != "" {
+		t.Errorf("got %+v, %v", class, err)
+	}
+}
+
 // TestDefaultQuotas checks that a default is set after its exceptions, and that a dump has both, but
 // does not turn a user under the default into an exception.
 func TestDefaultQuotas(t *testing.T) {

@@ -53,7 +53,10 @@ func planClass(ctx context.Context, p *planner, e *entry) error {
 	}
 	if d := p.dirs[e.path]; d != nil && !d.Empty {
 		c.Risk = classRisk(old, check.Class)
-		p.notice("existing files and subdirectories of %s keep their class; see `hawser class set --convert`", c.Name)
+		old.OldVersions = check.Class.OldVersions // that setting reaches existing files
+		if _, others := DiffClasses(old, check.Class); others != "" {
+			p.notice("existing files and subdirectories of %s keep their class; see `hawser class set --convert`", c.Name)
+		}
 	}
 	p.classes[e.path] = check.Class
 	p.add(c)
@@ -66,7 +69,9 @@ func (p *planner) classOf(ctx context.Context, dir string) (api.Class, error) {
 		return c, nil
 	}
 	if p.creates(dir) {
-		return p.classOf(ctx, path.Dir(dir))
+		c, err := p.classOf(ctx, path.Dir(dir))
+		c.OldVersions = ""
+		return c, err
 	}
 	return p.client.Class(ctx, dir)
 }
@@ -95,6 +100,9 @@ func classRisk(old, next api.Class) string {
 	}
 	if old.Consistency == "strict" && next.Consistency != "strict" {
 		risks = append(risks, "writes can be acknowledged before they are durable")
+	}
+	if old.OldVersions != next.OldVersions && (old.OldVersions == "private" || next.OldVersions == "shared") {
+		risks = append(risks, "other users can read the old versions of changed and deleted files")
 	}
 	return strings.Join(risks, "; ")
 }

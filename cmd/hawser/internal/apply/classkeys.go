@@ -27,6 +27,7 @@ var classKeys = []classKey{
 	stringKey("disk", "any", canonical(cluster.ParseDiskClass), func(c *api.Class) *string { return &c.Disk }),
 	stringKey("unit", "none", canonical(cluster.ParseStripeUnit), func(c *api.Class) *string { return &c.Unit }),
 	stringKey("readahead", "adaptive", canonical(cluster.ParseReadAhead), func(c *api.Class) *string { return &c.ReadAhead }),
+	stringKey("old_versions", "inherit", canonical(cluster.ParseOldVersions), func(c *api.Class) *string { return &c.OldVersions }),
 	stringKey("remote", "none", parseRemoteName, func(c *api.Class) *string { return &c.Remote }),
 	stringKey("remote_after", "default", parseRemoteAfter, func(c *api.Class) *string { return &c.RemoteAfter }),
 }
@@ -117,7 +118,9 @@ func overlayClass(e *entry, c api.Class) api.Class {
 
 func classRecord(c api.Class) (r record) {
 	for _, k := range classKeys {
-		r = append(r, plain(k.name, k.get(&c)))
+		if k.name != "old_versions" || c.OldVersions != "" { // only the top of a tree has it
+			r = append(r, plain(k.name, k.get(&c)))
+		}
 	}
 	return r
 }

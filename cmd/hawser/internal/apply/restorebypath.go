@@ -110,7 +110,7 @@ func (r *Restorer) ConvertClasses(ctx context.Context) error {
 			return fmt.Errorf("%v: %w", e, err)
 		}
 		class := overlayClass(newEntry(e.node, withClassKeys("path")), api.Class{Path: e.path(), Convert: true})
-		present.Consistency, present.ReadAhead = class.Consistency, class.ReadAhead // every backup has these
+		present.Consistency, present.ReadAhead, present.OldVersions = class.Consistency, class.ReadAhead, class.OldVersions // every backup has these
 		_, changes := DiffClasses(present, class)
 		switch {
 		case changes == "":

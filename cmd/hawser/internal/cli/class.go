@@ -42,6 +42,9 @@ func classSet() *cobra.Command {
 			"  disk         the only class of disks to use: ssd, hdd or any (see `hawser disk list`)\n" +
 			"  unit         stripe unit: 1MiB, 2MiB, 4MiB, 8MiB, 16MiB or none\n" +
 			"  readahead    adaptive, none, or a fixed window: a power of two from 1MiB to 64MiB\n" +
+			"  old_versions who reads a file in .snapshot once the live file has changed or is gone: private\n" +
+			"               (its owner and root), shared (whom its permissions admit), or inherit. This setting\n" +
+			"               also applies to all existing files and snapshots below PATH\n" +
 			"  remote       move the data of cold files to this remote (see `hawser remote list`), or none\n" +
 			"  remote_after time without a change that makes a file cold, such as 30d, or default:\n" +
 			"               one hour, but --convert moves all existing data\n\n" +
@@ -117,6 +120,9 @@ func writeClass(w io.Writer, c api.Class) {
 	fmt.Fprint(w, where(c.Disk, c.Unit))
 	if c.ReadAhead != "" {
 		fmt.Fprintf(w, " readahead=%s", c.ReadAhead)
+	}
+	if c.OldVersions != "" {
+		fmt.Fprintf(w, " old_versions=%s", c.OldVersions)
 	}
 	fmt.Fprintln(w, c.Settings(" "))
 }

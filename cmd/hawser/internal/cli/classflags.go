@@ -24,6 +24,7 @@ var classKeys = []struct{ key, usage, values string }{
 	{"disk", "the only disk type to use: ssd, hdd or any", "any ssd hdd"},
 	{"unit", "stripe unit: 1MiB to 16MiB, or none", "none 1MiB 2MiB 4MiB 8MiB 16MiB"},
 	{"readahead", "adaptive, none, or a fixed window of 1MiB to 64MiB", "adaptive none 1MiB 2MiB 4MiB 8MiB 16MiB 32MiB 64MiB"},
+	{"old_versions", "who reads changed files in snapshots: private, shared or inherit", "inherit private shared"},
 	{"remote", "remote for the data of cold files, or none", "none"},
 	{"remote_after", "time without a change that makes a file cold, or default", "default"},
 }
@@ -134,6 +135,11 @@ func parseClass(path string, words []string) (api.Class, error) {
 				return class, err
 			}
 			class.ReadAhead = ahead.String()
+		case key == "old_versions":
+			if _, err := cluster.ParseOldVersions(value); err != nil {
+				return class, err
+			}
+			class.OldVersions = value
 		case key == "remote":
 			if _, class.Remote, _ = strings.Cut(w, "="); value == "" { // a name keeps its case
 				return class, errors.New("remote is empty: it must be a name from `hawser remote list`, or none")
@@ -145,7 +151,7 @@ func parseClass(path string, words []string) (api.Class, error) {
 			}
 			class.RemoteAfter = after.String()
 		default:
-			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit, readahead, remote or remote_after", key)
+			return class, fmt.Errorf("unknown class key %q: use consistency, copies, min_copies, ec, disk, unit, readahead, old_versions, remote or remote_after", key)
 		}
 	}
 	return class, nil

@@ -77,6 +77,7 @@ func checkSameClass(have, want api.Class) error {
 	want.Disk = cmp.Or(want.Disk, have.Disk)
 	want.Unit = cmp.Or(want.Unit, have.Unit)
 	want.ReadAhead = cmp.Or(want.ReadAhead, have.ReadAhead)
+	want.OldVersions = cmp.Or(want.OldVersions, have.OldVersions)
 	want.Remote = cmp.Or(want.Remote, have.Remote)
 	want.RemoteAfter = cmp.Or(want.RemoteAfter, have.RemoteAfter)
 	if from, to := apply.DiffClasses(have, want); to != "" {

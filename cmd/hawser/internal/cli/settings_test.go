@@ -126,7 +126,7 @@ func settingCases(t *testing.T, dir string) []settingCase {
 // in Go, with their kinds. No value may be its field's default.
 var validValues = map[string]string{
 	"Consistency string": `"relaxed"`, "Copies uint8": "2", "MinCopies uint8": "1", "Code string": `"2+1"`, "Disk string": `"hdd"`,
-	"Unit string": `"2MiB"`, "ReadAhead string": `"8MiB"`, "Remote string": `"lake"`, "RemoteAfter string": `"3h"`,
+	"Unit string": `"2MiB"`, "ReadAhead string": `"8MiB"`, "OldVersions string": `"shared"`, "Remote string": `"lake"`, "RemoteAfter string": `"3h"`,
 	"CopyTo string": `"plain:copies"`, "Key string": `"cold"`, "Endpoint string": `"https://127.0.0.1:1"`, "Pool string": `"a"`, "Home string": `"n1"`,
 	"Proxy string": `"http://127.0.0.1:2"`, "ProxyLoginFile string": `"/secrets/proxy"`, "CredentialsFile string": `"/secrets/keys"`,
 	"TokenService string": `"https://127.0.0.1:3"`, "IdentityFile string": `"/secrets/identity"`, "DefaultACL string": `"user::rwx,group::r-x,other::---"`,

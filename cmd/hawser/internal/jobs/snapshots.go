@@ -43,8 +43,8 @@ func (cfg *Config) runSnapshots(ctx context.Context, v *member.Volume) {
 // snapshotRound commits each pending command once, and reports whether any succeeded.
 func (cfg *Config) snapshotRound(ctx context.Context, v *member.Volume) (progress bool, err error) {
 	commands := v.View().SnapshotSteps()
-	if v.View().Formatted() && !v.View().Tracing() {
-		commands = append(commands, volume.BeginTraces{})
+	if cfg.Member.Level() >= volume.FeatureDropTraces.Level && v.View().HasTraces() {
+		commands = append(commands, volume.BeginTraces{Drop: true})
 	}
 	due, err := duePeriods(ctx, v)
 	for _, p := range due {

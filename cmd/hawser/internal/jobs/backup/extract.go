@@ -155,6 +155,7 @@ func (t *task) extract(ctx context.Context) error {
 
 func (t *task) proposeExtract(ctx context.Context, c volume.Extract) ([]byte, error) {
 	c.Fence = t.run.Job().Fence()
+	c.Update.Attr.Class.OldVersions = cluster.InheritedVersions // Extract ignores it, and the cluster's level may lack it
 	return t.Writer.Propose(ctx, c, c.Update.Blobs)
 }
 

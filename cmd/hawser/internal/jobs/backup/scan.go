@@ -192,7 +192,7 @@ func (s *scanner) inodeUpdate(a cluster.Attr) (u volume.Update) {
 	}
 	a.Ino, a.Used, a.Change, a.Seal, a.Kept = 0, 0, 0, 0, cluster.Kept{}
 	if !s.wholeClasses {
-		a.Class = cluster.Class{Consistency: a.Class.Consistency, ReadAhead: a.Class.ReadAhead}
+		a.Class = cluster.Class{Consistency: a.Class.Consistency, ReadAhead: a.Class.ReadAhead, OldVersions: a.Class.OldVersions}
 	}
 	u.Attr = a
 	return u

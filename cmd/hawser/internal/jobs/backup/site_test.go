@@ -212,7 +212,7 @@ func (s *site) writeBytes(ino cluster.Ino, off uint64, data []byte) volume.Commi
 func (s *site) populate() {
 	owner := cluster.SetAttr{Mask: cluster.SetUID | cluster.SetGID | cluster.SetMode | cluster.SetAtime | cluster.SetMtime, UID: 7, GID: 8, Mode: 0o6751, Atime: -5, Mtime: 12345}
 	dir := s.make(volume.Create{Dir: root, Name: "a", Type: cluster.TypeDirectory, Attr: owner})
-	s.do(volume.SetClass{Ino: dir, Class: cluster.Class{Copies: 1, Consistency: cluster.Relaxed}})
+	s.do(volume.SetClass{Ino: dir, Class: cluster.Class{Copies: 1, Consistency: cluster.Relaxed, OldVersions: cluster.SharedVersions}})
 	for kind := cluster.TypeRegular; kind <= cluster.TypeSocket; kind++ {
 		s.make(volume.Create{Dir: dir, Name: fmt.Sprint("\xff", uint8(kind)), Type: kind, Attr: owner, Target: "../\xfe", Major: 8, Minor: 1})
 	}
@@ -278,7 +278,7 @@ func (s *site) tree() string {
 		target, _ := v.Readlink(ino)
 		fmt.Fprintf(&out, "%q %d %o %q %q", path, []uint64{
 			uint64(a.Ino), uint64(a.Type), uint64(a.Nlink), uint64(a.UID), uint64(a.GID), a.Size, uint64(a.Major), uint64(a.Minor),
-			uint64(a.Atime), uint64(a.Mtime), uint64(a.Ctime), uint64(a.Btime), uint64(a.Class.Consistency),
+			uint64(a.Atime), uint64(a.Mtime), uint64(a.Ctime), uint64(a.Btime), uint64(a.Class.Consistency) | uint64(a.Class.OldVersions)<<8,
 		}, a.Mode, target, a.ACL)
 		for _, name := range must(v.Xattrs(ino)) {
 			fmt.Fprintf(&out, " %q=%q", name, must(v.Xattr(ino, name)))

@@ -91,6 +91,11 @@ func (t *task) admitTrash(ctx context.Context) error {
 
 // commitUpdates stores the data of updates and stages them. It returns how many are staged.
 func (t *task) commitUpdates(ctx context.Context, updates []volume.Update, placings []placing) (staged int, err error) {
+	for i := range updates { // the backup may be that of a cluster with a higher level
+		if err := volume.CheckClassLevel(updates[i].Attr.Class, t.Host.Level()); err != nil {
+			return 0, err
+		}
+	}
 	// A standby cannot pack, so a shared blob would keep all its space there until its last file is gone.
 	shares := !t.spec.Follow
 	commands, groups := planCommands(updates, placings, shares)

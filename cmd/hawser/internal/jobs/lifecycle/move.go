@@ -49,7 +49,7 @@ func (p *pass) planMove(u *unit) {
 	for _, c := range u.classes {
 		next := p.nextClass(c, p.since(u.tree.Written))
 		u.Move = u.Move || next != c.Class
-		next.Consistency = cluster.Strict // conversions leave it alone
+		next.Consistency, next.OldVersions = cluster.Strict, cluster.InheritedVersions // conversions leave them alone
 		mixed = mixed || u.moveTo != cluster.Class{} && u.moveTo != next
 		u.moveTo = next
 	}

@@ -250,21 +250,3 @@ func TestDirectoriesHiddenByEarlierRelease(t *testing.T) {
 		}
 	}
 }
-
-// TestOldVersionsFollowAReplacedFile has a private file take the name of a public one in the source. The copy's
-// old version in a snapshot must lead to the private copy.
-func TestOldVersionsFollowAReplacedFile(t *testing.T) {
-	s := newSite(t)
-	s.write("f", 10)
-	s.migrate(Options{})
-	old := s.copyOf("f").Ino
-	s.do(volume.CreateSnapshot{Name: "s"})
-	s.write("new", 20)
-	check(os.Chmod(s.path("new"), 0o600))
-	s.replace("f", "new")
-	s.migrate(withDelete)
-	present := s.View().Whereabouts(old).Successor
-	if present.Ino != s.copyOf("f").Ino || present.Mode != 0o600 {
-		t.Errorf("the old version leads to inode %d with mode %o", present.Ino, present.Mode)
-	}
-}

@@ -289,5 +289,5 @@ func (d *directory) mayMove(former *volume.MigratedInode) bool {
 	_, errno := v.RemovalObstacle(former.Ino, roots)
 	from, _ := v.Inode(former.Parent)
 	to, exists := v.Inode(d.parent.ino) // in a dry run, it may not
-	return errno == cluster.OK && (!exists || from.Class == to.Class)
+	return errno == cluster.OK && (!exists || from.Class.Inherited() == to.Class.Inherited())
 }

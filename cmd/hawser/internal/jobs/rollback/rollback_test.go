@@ -483,19 +483,3 @@ func TestUnchangedSealedTreeStays(t *testing.T) {
 		t.Error("the seal has ended")
 	}
 }
-
-// A user who closes a file after a rollback must also close the versions that its former inode has in the snapshots.
-func TestOldVersionsFollowRollback(t *testing.T) {
-	f := newFixture(t, "d/changed=old", "d/private/moved=x")
-	changed, moved := f.ino("d/changed"), f.ino("d/private/moved")
-	want := f.snapshot("s")
-	f.write("d/changed=new")
-	f.rename("d/private/moved", "d/moved")
-	f.rollBack("s", want)
-	if successor := f.View().Whereabouts(changed).Successor; successor.Ino != f.ino("d/changed") {
-		t.Errorf("the replaced file has the successor %d, want %d", successor.Ino, f.ino("d/changed"))
-	}
-	if dir := f.View().Whereabouts(moved).Dir; dir != f.ino("d/private") {
-		t.Errorf("the moved file is traced to directory %d, want %d", dir, f.ino("d/private"))
-	}
-}

@@ -35,17 +35,20 @@ func (svc *classService) Class(ctx context.Context, name string) (api.Class, err
 func (svc *classService) describeClass(name string, c cluster.Class) api.Class {
 	return api.Class{
 		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: api.ExplicitMinCopies(c.MinCopies),
-		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), ReadAhead: explicitReadAhead(c.ReadAhead),
-		Tier: describeTier(svc.member, c.Remote, c.RemoteAfter),
+		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), ReadAhead: unlessDefault(c.ReadAhead),
+		OldVersions: unlessDefault(c.OldVersions), Tier: describeTier(svc.member, c.Remote, c.RemoteAfter),
 	}
 }
 
-// explicitReadAhead formats r, or returns "" for the default.
-func explicitReadAhead(r cluster.ReadAhead) string {
-	if r == cluster.AdaptiveReadAhead {
+// unlessDefault formats a setting, or returns "" for its default.
+func unlessDefault[T interface {
+	~uint8
+	fmt.Stringer
+}](setting T) string {
+	if setting == 0 {
 		return ""
 	}
-	return r.String()
+	return setting.String()
 }
 
 // SetClass changes the class of a directory. With class.Convert it also starts to convert the
@@ -66,7 +69,7 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	if err := svc.applyTier(ctx, class.Tier, &c); err != nil {
 		return class, err
 	}
-	if err := svc.placement.check(c); err != nil {
+	if err := svc.check(c); err != nil {
 		return class, err
 	}
 	if err := commitAt(ctx, v, class.Path, a.Ino, &volume.SetClass{Ino: a.Ino, Class: c}); err != nil {
@@ -93,6 +96,11 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	return set, err
 }
 
+// check returns the reason why the cluster cannot use a class now, or nil.
+func (svc *classService) check(c cluster.Class) error {
+	return cmp.Or(volume.CheckClassLevel(c, svc.member.Level()), svc.placement.check(c))
+}
+
 const maxClassRoots = 20_000
 
 // ClassRoots lists the directories of a volume whose class differs from their parent's.
@@ -107,10 +115,10 @@ func (svc *classService) ClassRoots(ctx context.Context, name string) ([]api.Fil
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if a.Type != cluster.TypeDirectory {
+		if a.Type != cluster.TypeDirectory || volume.IsTrash(&a) {
 			continue
 		}
-		if parent, ok := view.Inode(a.Parent); ok && parent.Class != a.Class {
+		if parent, ok := view.Inode(a.Parent); ok && parent.Class.Inherited() != a.Class && a.Ino != cluster.RootIno {
 			if dirs = append(dirs, a.Ino); len(dirs) > maxClassRoots {
 				return nil, cluster.EFBIG.Errorf("more than %d directories of volume %s differ in class from their parent", maxClassRoots, v.Name())
 			}
@@ -136,7 +144,7 @@ func (svc *classService) CheckClass(ctx context.Context, class api.Class) (api.C
 		}
 	}
 	check := api.ClassCheck{Class: svc.describeClass("", c)}
-	if err := svc.placement.check(c); err != nil {
+	if err := svc.check(c); err != nil {
 		check.Problem = err.Error()
 	}
 	return check, nil
@@ -171,6 +179,7 @@ func parseClass(c api.Class, def cluster.Class) (cluster.Class, error) {
 		parseIfGiven(&out.Disk, c.Disk, cluster.ParseDiskClass),
 		parseIfGiven(&out.Unit, c.Unit, cluster.ParseStripeUnit),
 		parseIfGiven(&out.ReadAhead, c.ReadAhead, cluster.ParseReadAhead),
+		parseIfGiven(&out.OldVersions, c.OldVersions, cluster.ParseOldVersions),
 	)
 	return out, err
 }

@@ -29,6 +29,9 @@ func (svc *clusterService) Init(ctx context.Context, req api.InitRequest) error 
 	if class.ReadAhead != cluster.AdaptiveReadAhead {
 		return cluster.EINVAL.Errorf("cannot use readahead=%v yet: create the cluster, then run `hawser class set`", class.ReadAhead)
 	}
+	if class.OldVersions != cluster.InheritedVersions {
+		return cluster.EINVAL.Errorf("cannot use old_versions=%v yet: create the cluster, then run `hawser class set`", class.OldVersions)
+	}
 	if req.Class.Tier != (api.Tier{}) {
 		return cluster.EINVAL.Errorf("cannot use a remote yet: create the cluster, then run `hawser remote add` and `hawser class set`")
 	}

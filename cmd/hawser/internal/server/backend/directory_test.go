@@ -47,23 +47,3 @@ func TestRenameAfterTheLookup(t *testing.T) {
 		t.Error("the change has followed the directory")
 	}
 }
-
-// The old versions of a file follow it through a removal and an undo.
-func TestRemovalAndUndoLeaveTraces(t *testing.T) {
-	ctx, n := startMember(t)
-	wantError(t, (&directoryService{member: n}).CreateDirectory(ctx, api.DirectoryRequest{FilePath: api.NewFilePath("/main/private")}), "")
-	v, private, err := Lookup(ctx, n, "/main/private")
-	wantError(t, err, "")
-	wantError(t, v.Commit(ctx, volume.Create{Dir: cluster.RootIno, Name: "f", Type: cluster.TypeRegular, Gen: 1}), "")
-	wantError(t, v.Commit(ctx, volume.CreateSnapshot{Name: "s"}), "")
-	file, name, trash := inodeAt(v.View(), "/f"), api.NewFilePath("/main/f"), &trashService{member: n, keep: maxKeepRemoved}
-
-	_, err = trash.RemoveTree(ctx, api.RemoveTreeRequest{FilePath: name})
-	wantError(t, err, "")
-	removedIn := v.View().Whereabouts(file).Dir
-	_, err = trash.UndoRemoval(ctx, api.RemovalRequest{FilePath: name, To: new(api.NewFilePath("/main/private/f"))})
-	wantError(t, err, "")
-	if restoredIn := v.View().Whereabouts(file).Dir; removedIn != cluster.RootIno || restoredIn != private.Ino {
-		t.Errorf("the trace has led to directory %d, and then to %d", removedIn, restoredIn)
-	}
-}

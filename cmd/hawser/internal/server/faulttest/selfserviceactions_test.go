@@ -95,7 +95,7 @@ func inspectAsUser(w *world) bool {
 	return true
 }
 
-// tuneAsUser sets the read-ahead of an entry, and checks that its copies cannot be set.
+// tuneAsUser sets the read-ahead and old_versions of an entry, and checks that its copies cannot be set.
 func tuneAsUser(w *world) bool {
 	name, e := w.someServicedEntry(func(e *entry) bool { return !e.sealed })
 	if e == nil {
@@ -104,6 +104,9 @@ func tuneAsUser(w *world) bool {
 	value, _ := oneOf(w.rng, []string{"none", "2MiB", "adaptive"})
 	w.note("set readahead=%s on %s as a user", value, name)
 	w.must(w.control(name, "readahead="+value))
+	value, _ = oneOf(w.rng, []string{"shared", "private", "inherit"})
+	w.note("set old_versions=%s on %s as a user", value, name)
+	w.must(w.control(name, "old_versions="+value))
 	if err := w.control(name, "copies=1"); !errors.Is(err, proto.ErrPerm) {
 		w.fail("a user's copies=1 has the result %v", err)
 	}

@@ -192,6 +192,9 @@ func testReportsAndClasses(t *testing.T, n *testNode, u selfServiceUsers, dir st
 	}
 	u.owner.mkdirs(control+"/consistency=relaxed", control+"/readahead=16MiB", control+"/unit=4MiB")
 	u.colleague.expect(control+"/status", "consistency readahead unit copies cold", "relaxed 16MiB 4MiB 1 no")
+	wantStatus(t, "a colleague's old_versions", u.colleague.mkdir(control+"/old_versions=shared", 0o755), proto.ErrPerm)
+	u.owner.mkdirs(control + "/old_versions=shared")
+	u.colleague.expect(control+"/status", "old_versions", "shared")
 	wantStatus(t, "the former setting", errorOf(u.owner.Walk(ctx, "/main/"+control+"/consistency=strict")), proto.ErrNoent)
 	if class, err := n.Class(ctx, "/main/"+dir+"/b"); err != nil || class.Consistency != "strict" {
 		t.Errorf("the colleague's file has the class %+v, %v", class, err)

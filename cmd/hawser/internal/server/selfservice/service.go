@@ -102,6 +102,9 @@ func (s *Service) Change(_ context.Context, call vfs.ControlCall, cmd fsm.Body, 
 	record := changeRecord{Path: bytename.Escape(path)}
 	switch c := cmd.(type) {
 	case volume.SetClass:
+		if err := volume.CheckClassLevel(c.Class, s.cfg.Member.Level()); err != nil {
+			return err
+		}
 		action, record.Setting = "self-service class", call.Name
 	case volume.BeginSeal:
 		c.Path = path

@@ -117,6 +117,7 @@ func (x *subject) describeClass(t *text) {
 	t.add("disk", c.Disk.String())
 	t.add("unit", c.Unit.String())
 	t.add("readahead", c.ReadAhead.String())
+	t.add("old_versions", c.OldVersions.String())
 	t.add("remote", x.remoteName(c.Remote))
 }
 

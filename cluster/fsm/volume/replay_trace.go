@@ -9,10 +9,11 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/codec"
 )
 
-// Users take access to a file away by its name, but editors replace the inode of that name, and a file's
-// handle leads to no directory. A trace therefore records where a regular file that a snapshot contains
-// has gone. The trace lasts as long as the history has a version of the inode.
+// Nothing reads traces. Release 0.8 has derived the rights to old versions from them, so the commands of its logs
+// write them, until BeginTraces.Drop. Replicas compare their states, so those effects must not change.
 //
+// A trace records where a regular file that a snapshot contains has gone. It lasts as long as the history has a
+// version of the inode.
 // Once a file is removed, the regular file that takes its name is its successor. An index leads from
 // the names to the traces, so that they follow each successor that is renamed.
 
@@ -20,30 +21,10 @@ import (
 // a name. It must not change: logs replay with it.
 const maxFollowers = MaxSnapshots
 
+// tracingKey has an empty value while commands write traces, and tracesEnding while they are being deleted.
 var tracingKey = []byte{prefixSnapshot, 'f'}
 
-// BeginTraces makes all later commands keep traces, in a volume that was formatted without them.
-// Any node may propose it, any number of times.
-type BeginTraces struct{}
-
-// Kind returns KindBeginTraces.
-func (BeginTraces) Kind() fsm.Kind { return KindBeginTraces }
-
-// AppendTo appends the command's encoding to dst.
-func (BeginTraces) AppendTo(dst []byte) []byte { return dst }
-
-func (*BeginTraces) decode(*codec.Dec) {}
-
-func applyBeginTraces(tx *fsm.Tx, _ *fsm.Envelope, _ *BeginTraces, dst []byte) ([]byte, cluster.Errno) {
-	tx.Set(tracingKey, nil)
-	return dst, cluster.OK
-}
-
-// Tracing reports whether the volume keeps traces.
-func (v View) Tracing() bool {
-	_, ok := v.Get(nil, tracingKey)
-	return ok
-}
+const tracesEnding = 1
 
 // A fileName is a name in a directory.
 type fileName struct {
@@ -133,9 +114,6 @@ func (t *trace) replace(tx *fsm.Tx, next trace) {
 	if next == *t {
 		return
 	}
-	if latest := next.names[:2]; latest[1].dir != 0 && latest[0].dir != latest[1].dir || next.fate == fateLost {
-		tx.Publish(EventPermissions{Ino: t.ino})
-	}
 	t.unindex(tx)
 	for _, key := range next.indexKeys() {
 		tx.Set(key, nil)
@@ -176,7 +154,11 @@ func (v View) fileAt(f fileName) cluster.Ino {
 
 // isTraced reports whether a change to the names of n concerns any trace.
 func isTraced(tx *fsm.Tx, n *inode) bool {
-	return n.Type == cluster.TypeRegular && newestHorizon(tx).id != 0 && View{Reader: tx}.Tracing()
+	if n.Type != cluster.TypeRegular || newestHorizon(tx).id == 0 {
+		return false
+	}
+	val, ok := tx.Get(nil, tracingKey)
+	return ok && len(val) == 0
 }
 
 // traceMove precedes a change that moves n between two names, and that stores n. A nil directory, or one
@@ -260,65 +242,5 @@ func sweepTrace(tx *fsm.Tx, ino cluster.Ino) {
 	if t, ok := loadTrace(tx, ino); ok && !(View{Reader: tx}).hasOldVersions(ino) {
 		t.unindex(tx)
 		tx.Delete(traceKey(ino))
-	}
-}
-
-// Whereabouts is what has become of a file since a snapshot.
-type Whereabouts struct {
-	// Dir is the directory that now has the file or its successor, or else the one that had it last, or 0.
-	Dir cluster.Ino
-	// Moved means that the file or a successor has also been in another directory.
-	Moved bool
-	// Successor is the regular file that has taken the file's name, or zero.
-	Successor cluster.Attr
-	// Lost means that a successor may exist under an unknown name.
-	Lost bool
-}
-
-// Whereabouts tells what has become of a file since a snapshot.
-func (v View) Whereabouts(ino cluster.Ino) Whereabouts {
-	t, ok := loadTrace(v.Reader, ino)
-	if !ok {
-		return Whereabouts{}
-	}
-	n, _ := v.Inode(ino)
-	if _, inTrash := v.Removal(ino); inTrash {
-		n.Nlink--
-	}
-	w := Whereabouts{Dir: t.names[0].dir, Lost: t.fate == fateLost}
-	if t.fate == fateNamed && n.Nlink > 0 {
-		own := slices.IndexFunc(t.names[:], func(f fileName) bool { return v.fileAt(f) == ino })
-		if n.Nlink > 1 || own < 0 { // the file may have a name that the trace lacks
-			return Whereabouts{}
-		}
-		w.Dir = t.names[own].dir
-	} else if successor, name := t.successor(v); successor != 0 {
-		w.Dir = name.dir
-		w.Successor, _ = v.Inode(successor)
-	}
-	w.Moved = slices.ContainsFunc(t.names[:], func(f fileName) bool { return f.dir != 0 && f.dir != w.Dir })
-	return w
-}
-
-func (c *checker) checkTraces() {
-	surplus := 0 // keys in the index that no trace explains
-	eachSnapshotKey(c.Reader, snapshotVacated, func(_, _ []byte) { surplus++ })
-	eachSnapshotKey(c.Reader, snapshotTraces, func(key, val []byte) {
-		d := codec.NewDec(key[2:])
-		t, ok := parseTrace(val)
-		t.ino = cluster.Ino(d.Uint64())
-		if !ok || !(View{Reader: c.Reader}).hasOldVersions(t.ino) {
-			c.snapshotf("trace %x is corrupt, or its file is in no snapshot", key)
-		}
-		for _, indexKey := range t.indexKeys() {
-			if _, ok := c.Get(nil, indexKey); ok {
-				surplus--
-			} else {
-				c.snapshotf("trace %x is missing from the index of vacated names", key)
-			}
-		}
-	})
-	if surplus > 0 {
-		c.snapshotf("the index of vacated names has %d surplus keys", surplus)
 	}
 }

@@ -304,6 +304,9 @@ func (c *RestoreEntries) restore(tx *fsm.Tx, e RestoredEntry) cluster.Errno {
 	resizeRemoval(tx, c.Bin, size, -1)
 	n.discarded = false
 	n.disown()
+	if c.From != 0 {
+		n.raiseMoved(tx, Origin(&from.Attr), &to)
+	}
 	if n.Type == cluster.TypeRegular && !(View{Reader: tx}).UnderSeal(n.Ino) {
 		n.Atime = max(n.Atime, tx.Time()) // or a purge rule would delete it again at once
 	}

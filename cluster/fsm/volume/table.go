@@ -138,7 +138,7 @@ func commandRows() [256]row {
 
 		KindExtract:      {command(applyExtract), grows, unscoped, extractCharge},
 		KindExtractFiles: {command(applyExtractFiles), grows, unscoped, extractFilesCharge},
-		KindStepAudit:    {command(applyStepAudit), exempt, noInodes, uncharged},
+		KindStepAudit:    {command(applyStepAudit), exempt, unscoped, uncharged},
 		KindReviewBlobs:  {command(applyReviewBlobs), exempt, noInodes, uncharged},
 
 		KindPinJunction:   {command(applyPinJunction), exempt, unscoped, uncharged},

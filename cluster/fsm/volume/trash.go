@@ -234,6 +234,7 @@ func applyUndoRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *UndoRemoval, dst []byte) (
 	trash := openTrash(tx, &rec)
 	e, _ := findDirent(tx, &rec, trash.Ino, removalName(c.Ino))
 	n := mustInode(tx, &e.Dirent)
+	n.raiseMoved(tx, r.Dir(), &dir)
 	errno := moveEntry(tx, &rec, &n, &trash, &e, &dir, c.Name)
 	n.joinTree(tx, &dir)
 	r.forget(tx, &trash)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
-	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/durable"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/event"
 )
@@ -132,15 +130,8 @@ func (t *task) extract(ctx context.Context) error {
 	if err == nil {
 		err = t.publishCopy(ctx)
 	}
-	switch {
-	case errors.Is(err, errDamaged) && t.repo.pruned(ctx, c.Target.backupID):
-		return durable.Permanent(fmt.Errorf("backup %d was pruned: remove %q and restore another", c.Target.Number, c.Staging.path(&t.spec)))
-	case errors.Is(err, cluster.ESTALE):
-		return durable.Permanent(fmt.Errorf("the partial copy or its directory was removed: repeat the command: %w", err))
-	case errors.Is(err, cluster.EEXIST):
-		return durable.Permanent(fmt.Errorf("%q was created meanwhile; the copy is in %q", t.spec.Extraction.Target, c.Staging.path(&t.spec)))
-	case err != nil:
-		return withPartialHint(err)
+	if err != nil {
+		return t.endFailedExtraction(ctx, err)
 	}
 	t.Logger.Info("restored files from a backup", event.Backup.Attr(), "backup", c.Target.Number, "path", t.spec.Extraction.Target)
 	c.Target.Gaps = c.Gaps

@@ -142,11 +142,13 @@ func TestExtractOverwritesNothing(t *testing.T) {
 	stale := s.View().Jobs(TypeExtract)[0].Fence()
 	s.file("new", 10)
 	want := s.subtree("new")
-	wantError(t, s.attempt(t.Context(), TypeExtract), "was created meanwhile")
+	s.runUntil(TypeExtract, func(fsm.Body) bool { return len(StagingDirs(s.View())) > 0 })
 	staging, _ := s.View().Inode(s.lookup(strings.TrimPrefix(s.status(TypeExtract).Staging, "/main")))
-	if s.subtree("new") != want || staging.Type != cluster.TypeDirectory || staging.Mode != 0 || staging.UID != 0 {
-		t.Errorf("the new file was replaced, or others can enter the staging directory %+v", staging)
+	if staging.Type != cluster.TypeDirectory || staging.Mode != 0 || staging.UID != 0 {
+		t.Errorf("others can enter the staging directory %+v", staging)
 	}
+	wantError(t, s.attempt(t.Context(), TypeExtract), "was created meanwhile")
+	s.wantCopy("new", want)
 	late := volume.Extract{Fence: stale, Action: volume.ExtractLink, Dir: root, Name: "late", Update: volume.Update{UpdateKey: volume.UpdateKey{Kind: volume.UpdateEntry}, Child: s.lookup("f")}}
 	if _, err := s.Propose(t.Context(), late, nil); !errors.Is(err, cluster.ECONFLICT) {
 		t.Errorf("a command of an earlier run: got %v, want ECONFLICT", err)

@@ -17,7 +17,16 @@ const freeStep = 64
 // endFailedExtraction returns the outcome of an attempt. Damage and every refusal by the file system end the
 // job, because its copy would hold, and go on taking, the space that users free. Only an outage is retried.
 func (t *task) endFailedExtraction(ctx context.Context, cause error) error {
-	if !errors.Is(cause, errDamaged) && !isRefusal(cause) {
+	switch {
+	case errors.Is(cause, errDamaged) && t.repo.pruned(ctx, t.cursor.Target.backupID):
+		cause = fmt.Errorf("backup %d was pruned: restore another", t.cursor.Target.Number)
+	case errors.Is(cause, errDamaged):
+		cause = withPartialHint(cause)
+	case errors.Is(cause, cluster.ESTALE):
+		cause = fmt.Errorf("the partial copy or its directory was removed: repeat the command: %w", cause)
+	case errors.Is(cause, cluster.EEXIST):
+		cause = fmt.Errorf("%q was created meanwhile: choose a new path", t.spec.Extraction.Target)
+	case !isRefusal(cause):
 		return cause
 	}
 	switch err := t.freeStaging(ctx); {

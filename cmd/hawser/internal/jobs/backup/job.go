@@ -252,7 +252,7 @@ func (w Worker) Run(ctx context.Context, run *durable.Run) (err error) {
 		t.repo.yielding = t.yielding
 		return t.verify(ctx)
 	case TypeExtract:
-		return t.endFailedExtraction(ctx, t.extract(ctx))
+		return t.extract(ctx)
 	}
 	return t.prune(ctx)
 }

@@ -269,6 +269,10 @@ func TestMovedDataReachesItsClass(t *testing.T) {
 			e.restore(l.tree)
 		}, files},
 		"move of a tree": {func(e *env, l layout) { e.do(volume.MoveTree{Ino: l.tree, From: "/scratch/tree", To: "/tree"}) }, files},
+		"undo elsewhere": {func(e *env, l layout) {
+			e.do(volume.RemoveTree{Dir: l.scratch, Name: "tree", Ino: l.tree, Path: "/scratch/tree", Due: 1 << 60})
+			e.do(volume.UndoRemoval{Ino: l.tree, Dir: root, Name: "tree"})
+		}, files},
 		"undo in place": {func(e *env, l layout) {
 			e.do(volume.RemoveTree{Dir: root, Name: "scratch", Ino: l.scratch, Path: "/scratch", Due: 1 << 60})
 			e.do(volume.UndoRemoval{Ino: l.scratch, Dir: root, Name: "scratch"})

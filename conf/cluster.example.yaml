@@ -50,7 +50,7 @@ lifecycle:
     keep: 3
     delete_after: 7d
 
-# This must list all exports, unless you pass --remove-exports.
+# This must list all exports with all their rules, unless you pass --remove-exports.
 exports:
   - path: /main
     clients: ["192.0.2.0/24(rw)"]

@@ -84,7 +84,7 @@ func (x *Exports) Refresh() error {
 }
 
 func loadExports(r registry.View) (*exports.Table, error) {
-	records, version, err := r.Exports()
+	stored, err := r.ExportTable()
 	if err != nil {
 		return nil, err
 	}
@@ -92,8 +92,8 @@ func loadExports(r registry.View) (*exports.Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &exports.Table{Version: version}
-	if t.Exports, err = parseExports(records); err != nil {
+	t := &exports.Table{Version: stored.Version, Inherits: stored.Inherits}
+	if t.Exports, err = parseExports(stored.Exports); err != nil {
 		return nil, err
 	}
 	t.Scoped, err = parseExports(slices.DeleteFunc(scoped, func(e registry.Export) bool { return e.Ino == cluster.RootIno }))
@@ -142,7 +142,20 @@ func (x *Exports) command(t *exports.Table) *registry.SetExports {
 	if r, err := x.groups.Registry(); err == nil { // without the registry, the proposal fails too
 		c.AuditedSince = AuditCoverage(r, x.Table()).TimesAfter(t.Exports, x.Now())
 	}
+	if c.Inherits = t.Inherits; len(c.Inherits) > 0 && c.AuditedSince == nil {
+		c.AuditedSince = make([]cluster.Time, len(c.Exports))
+	}
 	return c
+}
+
+// Next is exports.Table.Next. Until an upgrade to registry.FeatureInheritance is finished, a volume
+// inherits exactly if it has no export, so inherit has no effect.
+func (x *Exports) Next(t *exports.Table, list []exports.Export, inherit map[cluster.VolumeID]bool) *exports.Table {
+	next := t.Next(list, inherit)
+	if registry.FeatureInheritance.Check(x.local.Level()) != nil {
+		next.Inherits = nil
+	}
+	return next
 }
 
 // AuditCoverage returns what the access log records under t, which is the current table.

@@ -272,7 +272,7 @@ func loadJunctions(r registry.View) exports.Junctions {
 	version := r.JunctionsVersion() // read first, so that a concurrent change causes another load
 	var list []exports.Junction
 	for _, record := range r.Junctions() {
-		j := exports.Junction{Parent: record.Parent, Target: record.Target, Path: record.Path, Active: record.State == registry.JunctionActive}
+		j := exports.Junction{ID: record.ID, Parent: record.Parent, Target: record.Target, Path: record.Path, Active: record.State == registry.JunctionActive}
 		for _, dir := range record.Dirs {
 			j.Dirs = append(j.Dirs, exports.Dir{Volume: record.Parent, Ino: dir.Ino, Gen: dir.Gen})
 		}

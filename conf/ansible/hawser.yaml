@@ -378,22 +378,7 @@
               changed_when: ansible_check_mode
 
             - name: Finish the upgrade
-              ansible.builtin.command: hawser upgrade finish -o json
-              register: finished
-
-        - name: Report the export rules that finishing has changed
-          vars:
-            notices: "{{ (finished.stdout | default('{}', true) | from_json).notices | default([]) }}"
-          when: notices | length > 0
-          block:
-            - name: Show those rules
-              ansible.builtin.debug:
-                msg: "{{ notices }}"
-
-            - name: Stop before the cluster file removes them
-              ansible.builtin.fail:
-                msg: The upgrade is finished. If your cluster file has exports, copy those rules into it. Then run the playbook again.
-              when: has_file
+              ansible.builtin.command: hawser upgrade finish
 
         - name: Apply the cluster file
           ansible.builtin.command:

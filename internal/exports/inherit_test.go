@@ -97,3 +97,34 @@ func TestAccessNotices(t *testing.T) {
 		}
 	}
 }
+
+// TestWiderMissesNoGain compares random lists of rules. If any client gains some access, Wider must name a
+// rule. It must name none for equal lists.
+func TestWiderMissesNoGain(t *testing.T) {
+	random := rand.New(rand.NewPCG(3, 4))
+	clients, options := []string{"*", "192.0.2.0/24", "192.0.2.0/31", "192.0.2.1", "192.0.2.9"}, []string{"ro", "rw", "rw,no_root_squash"}
+	draw := func() (rules []Rule) {
+		for range random.IntN(4) {
+			rule, err := ParseRule(clients[random.IntN(len(clients))] + "(" + options[random.IntN(len(options))] + ")")
+			if err != nil {
+				t.Fatal(err)
+			}
+			rules = append(rules, rule)
+		}
+		return rules
+	}
+	for range 3000 {
+		next, old := draw(), draw()
+		if wider := Wider(old, old); len(wider) > 0 {
+			t.Fatalf("%v is wider than itself: %v", old, wider)
+		}
+		for _, addr := range []string{"192.0.2.0", "192.0.2.1", "192.0.2.3", "192.0.2.9", "198.51.100.1"} {
+			matches := func(r Rule) bool { return r.kind == kindAnyone || r.network.Contains(netip.MustParseAddr(addr)) }
+			i, j := slices.IndexFunc(next, matches), slices.IndexFunc(old, matches)
+			gains := i >= 0 && (j < 0 || !next[i].Options.within(&old[j].Options))
+			if gains && len(Wider(next, old)) == 0 {
+				t.Fatalf("%s gains access from %v to %v", addr, old, next)
+			}
+		}
+	}
+}

@@ -7,10 +7,10 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 )
 
-// A Junction places the volume Target on a directory of the volume Parent. Unless Target has
-// an export of its own, a client gets the nearest export around that directory, however it has
-// reached Target.
+// A Junction places the volume Target on a directory of the volume Parent. If it inherits, a client that
+// matches no export of Target gets the nearest export around that directory, however it has reached Target.
 type Junction struct {
+	ID             uint64
 	Parent, Target cluster.VolumeID
 	Path           string // in Parent, such as "/a/b"
 	Dirs           []Dir  // one for each name in Path

@@ -41,6 +41,9 @@ type Table struct {
 	// Scoped are the exported subdirectories that the cluster had when it reached feature
 	// level 6. They grant nothing, but remain part of the handles of the directories below them.
 	Scoped []Export
+	// Inherits says by Junction.ID whether a junction inherits. It omits each junction that inherits and whose volume has no
+	// export, or the reverse. So a new junction needs no entry, nor does one from before feature level 12.
+	Inherits map[uint64]bool
 	// Junctions change independently of Version.
 	Junctions Junctions
 }

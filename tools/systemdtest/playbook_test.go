@@ -297,7 +297,7 @@ func testPlaybookPreview(t *testing.T) {
 	c.wantRefusal("invalid configuration", "--check")
 
 	t.Log("quoted values")
-	set(rack + `hawser_apply_args: [--remove-exports], hawser_cluster: {directories: [{path: /main/quoted, mode: "0711", user: 1000}],
+	set(rack + `hawser_apply_args: [--remove-exports, --allow-reduced-protection], hawser_cluster: {directories: [{path: /main/quoted, mode: "0711", user: 1000}],
 		exports: [{path: /main, clients: ["10.0.0.0/24(rw,no_root_squash)"]}]}`)
 	changes := []string{"- export /scratch", "-> 10.0.0.0/24(rw,no_root_squash)", "+ directory /main/quoted: mode=0711 user=1000"}
 	c.preview(changes...)
@@ -368,15 +368,14 @@ func testPlaybookOnRelease(t *testing.T) {
 	c.wantOutput([]string{"Finish the upgrade"}, "--check", "-e", "hawser_finish_upgrade=true")
 	first.want("hawser upgrade status", "until then you can roll back")
 
-	t.Log("the cluster file lacks an export rule that finishing adds")
-	first.run(`hawser volume create inner; hawser mkdir /main/inner; hawser junction add /main/inner inner
-		hawser export add /inner '10.0.0.200(rw)'`)
+	t.Log("the cluster file lacks an export rule")
+	first.run(`hawser volume create inner; hawser export add /inner '10.0.0.200(rw)'`)
 	finish := []string{"-e", "hawser_finish_upgrade=true", "-e", "@" + c.dir + "/file.yaml"}
 	dump := func() { c.write("file.yaml", first.run("echo hawser_cluster:; hawser cluster dump | sed 's/^/  /'")) }
 	dump()
-	out, err := c.try(finish...)
-	if err == nil || !strings.Contains(out, "copy those rules") || !regexp.MustCompile(`"msg": \[\s*"/inner no longer inherits`).MatchString(out) {
-		t.Fatalf("got %v, want the added rules and a stop:\n%s", err, excerpt(out))
+	first.run(`hawser export add /inner '10.0.0.0/24(rw)'`)
+	if out, err := c.try(finish...); err == nil || !strings.Contains(out, "--remove-exports") {
+		t.Fatalf("got %v, want a refusal to remove the rule:\n%s", err, excerpt(out))
 	}
 	first.want("hawser export list | grep ^/inner", "10.0.0.0/24")
 	dump()

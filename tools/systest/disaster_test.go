@@ -40,7 +40,7 @@ func TestDisasterDrill(t *testing.T) {
 	want := first.run(testtier.Guard, mount(2, "4.2", "/main")+`; cd /mnt/nfs
 		echo telling-content >home/alice/notes; chown -R 1000 home/alice; head -c 3000000 /dev/urandom >data/shard`+describe+"cd /; umount -R /mnt/nfs")
 	hawser(1, "export add /main *(rw,no_root_squash)")
-	hawser(1, "export add /main/data *(ro,no_root_squash)")
+	hawser(1, "export set /main/data *(ro,no_root_squash)")
 	hawser(1, "export remove /")
 	hawser(2, "backup create / lake:site")
 	s3.wantNowhere([]string{"telling-content", "alice", "no_root_squash"}, nil)

@@ -151,7 +151,7 @@ done`)
 	progress()
 	k.deleteObjects("pods", "--selector", "app.kubernetes.io/name=hawser-csi-node")
 	k.writeFile(k.file("cluster.yaml"), strings.Replace(csiClusterFile, "(rw,", "(rw,insecure,", 1))
-	k.wantIn(k.remote("apply", "--remove-exports", "-f", k.file("cluster.yaml")), "/main/datasets")
+	k.wantIn(k.remote("apply", "--allow-reduced-protection", "-f", k.file("cluster.yaml")), "/main/datasets")
 	progress()
 	k.mustShell("b", "touch /shared/stop")
 	for _, result := range results {

@@ -2,6 +2,8 @@ package registry
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm"
@@ -35,7 +37,12 @@ type SetExports struct {
 	KeepScopes bool
 	// AuditedSince is empty, or has a time or 0 for each export; see View.AuditedSince. It needs KeepScopes.
 	AuditedSince []cluster.Time
+	// Inherits is exports.Table.Inherits. It needs FeatureInheritance, KeepScopes, and AuditedSince for each export.
+	Inherits map[uint64]bool
 }
+
+// FeatureInheritance covers SetExports.Inherits.
+var FeatureInheritance = fsm.Feature{Name: "junctions that store whether they inherit", Level: cluster.Level12}
 
 // Kind implements fsm.Body.
 func (*SetExports) Kind() fsm.Kind { return KindSetExports }
@@ -60,6 +67,9 @@ func (c *SetExports) AppendTo(dst []byte) []byte {
 	for _, since := range c.AuditedSince {
 		dst = codec.AppendUvarint(dst, uint64(since))
 	}
+	for _, id := range slices.Sorted(maps.Keys(c.Inherits)) {
+		dst = codec.AppendBool(codec.AppendUvarint(dst, id), c.Inherits[id])
+	}
 	return dst
 }
 
@@ -81,6 +91,13 @@ func (c *SetExports) decode(d *codec.Dec) {
 		for range c.Exports {
 			c.AuditedSince = append(c.AuditedSince, cluster.Time(d.Uvarint()))
 		}
+	}
+	if d.Len() > 0 {
+		c.Inherits = map[uint64]bool{}
+	}
+	for d.Len() > 0 && d.Err() == nil {
+		id := d.Uvarint()
+		c.Inherits[id] = d.Bool()
 	}
 }
 
@@ -117,11 +134,16 @@ func (v View) ExportsVersion() uint64 {
 
 // Exports returns the exports and their version.
 func (v View) Exports() (list []Export, version uint64, err error) {
-	value, ok := v.Get(nil, keyExports)
-	if !ok {
-		return nil, 0, nil
+	c, err := v.ExportTable()
+	return c.Exports, c.Version, err
+}
+
+// ExportTable returns the last SetExports, or zeros.
+func (v View) ExportTable() (SetExports, error) {
+	if value, ok := v.Get(nil, keyExports); ok {
+		return parseExportsRecord(value)
 	}
-	return parseExports(value)
+	return SetExports{}, nil
 }
 
 // ScopedExports returns the exports that the handles of directories can name: those that were
@@ -138,8 +160,7 @@ func (v View) ScopedExports() ([]Export, error) {
 // AuditedSince returns, by the path of an export, since when the access log has recorded as much of the
 // export as it does now. It omits the exports for which that is unknown.
 func (v View) AuditedSince() map[string]cluster.Time {
-	value, _ := v.Get(nil, keyExports)
-	c, _ := parseExportsRecord(value) // Exports reports a damaged record
+	c, _ := v.ExportTable() // Exports reports a damaged record
 	times := map[string]cluster.Time{}
 	for i, since := range c.AuditedSince {
 		if since != 0 {

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"reflect"
 	"testing"
@@ -61,5 +62,32 @@ func TestAuditedSince(t *testing.T) {
 	}
 	if record, _ := v.Get(nil, keyExports); fmt.Sprintf("%x\n", record) != string(want) {
 		t.Errorf("got the record %x, want %s", record, want)
+	}
+}
+
+// TestInherits stores the inheritance of two junctions, with and without exports. It must read back, and the record must keep its format.
+func TestInherits(t *testing.T) {
+	x, inherits, records := open(t), map[uint64]bool{7: true, 300: false}, ""
+	for _, c := range []*SetExports{
+		{Version: 1, KeepScopes: true, Inherits: inherits},
+		{Version: 2, Exports: []Export{{Path: "/v"}}, KeepScopes: true, AuditedSince: []cluster.Time{0}, Inherits: inherits},
+	} {
+		if c.Version == 1 {
+			if _, err := x.do(&InitCluster{UUID: uuid(1), Name: "c"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := x.do(c); err != nil {
+			t.Fatal(err)
+		}
+		v := View{x.m.Reader()}
+		if got, err := v.ExportTable(); err != nil || !maps.Equal(got.Inherits, inherits) {
+			t.Errorf("got %v, %v", got.Inherits, err)
+		}
+		record, _ := v.Get(nil, keyExports)
+		records += fmt.Sprintf("%x\n", record)
+	}
+	if want, err := os.ReadFile("../../../testdata/golden/v12/junction-inheritance.txt"); err != nil || records != string(want) {
+		t.Errorf("the encoding changed (%v): got\n%swant\n%s", err, records, want)
 	}
 }

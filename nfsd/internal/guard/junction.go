@@ -10,7 +10,7 @@ import (
 )
 
 // A junction's directory leads to the root of another volume, and that volume inherits the export
-// around the directory, unless it has any of its own. A handle does not show which path led to it,
+// around the directory, unless the junction declines that. A handle does not show which path led to it,
 // so the same export applies under the volume's own name. The junction's record names the
 // directories above it, so this needs no metadata of the outer volume, which may be absent.
 //

@@ -235,7 +235,7 @@ func (s *claimScope) checkExport(e Export) error {
 // ChangeExports only removes: a token admits nodes with Attach, and so cannot fill the export table.
 // It returns no details, because they can name other exports.
 func (s *claimScope) ChangeExports(ctx context.Context, req ExportRequest) (ExportChange, error) {
-	if req.Action != ExportRemove || len(req.Exports) != 1 {
+	if req.Action != ExportRemove || len(req.Exports) != 1 || len(req.Inherit) > 0 {
 		return ExportChange{}, s.refuse("may only remove the clients of one export")
 	}
 	if err := s.checkExport(req.Exports[0]); err != nil {

@@ -57,6 +57,8 @@ type ExportRequest struct {
 	Action  ExportAction `json:"action"`
 	Exports []Export     `json:"exports"`
 	DryRun  bool         `json:"dry_run,omitempty"`
+	// Inherit says, by the name of a volume in a junction, whether it is to inherit the exports around that.
+	Inherit map[string]bool `json:"inherit,omitempty"`
 }
 
 // An ExportChange is the result of an ExportRequest. A changed export is in both lists.
@@ -65,6 +67,8 @@ type ExportChange struct {
 	Added   []Export `json:"added"`
 	Notices []string `json:"notices,omitempty"`
 	DryRun  bool     `json:"dry_run,omitempty"`
+	// Inherit has the volumes that begin or cease to inherit.
+	Inherit map[string]bool `json:"inherit,omitempty"`
 	// Unconfirmed nodes did not respond. They serve no client until they have the change.
 	Unconfirmed []cluster.NodeID `json:"unconfirmed,omitempty"`
 }
@@ -92,6 +96,7 @@ type ExportRoot struct {
 	Gen    uint32           `json:"gen"`
 	// Created is when the directory was created. A restore keeps that.
 	Created cluster.Time `json:"created_ns,omitempty"`
+	Empty   bool         `json:"empty,omitempty"`
 }
 
 // ExportRules yields the rules of all exports in a list.

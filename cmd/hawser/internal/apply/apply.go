@@ -82,6 +82,8 @@ type Change struct {
 	// and the quota that the file gives its parent. Those without a path run last.
 	path string
 	run  func(context.Context) error
+	// omits means that the change shuts out clients only because the file does not mention them.
+	omits bool
 }
 
 // Two values of Change.path that sort after all paths, which start with a slash.
@@ -134,7 +136,7 @@ type EachChild struct {
 type Options struct {
 	DryRun    bool
 	AllowRisk bool
-	// RemoveExports permits the removal of the exports that an exports section omits.
+	// RemoveExports permits the removal of the exports and rules that an exports section omits.
 	RemoveExports bool
 	Progress      func(done int) // called before each change; may be nil
 }
@@ -144,14 +146,14 @@ var ErrRisk = errors.New("nothing was changed, because the file reduces the prot
 
 // ErrUnlistedExports means that a plan removes exports, which was not allowed. To keep them would hide that
 // their clients still have access.
-var ErrUnlistedExports = errors.New("nothing was changed, because the exports section omits existing exports: add them to the file, or pass --remove-exports")
+var ErrUnlistedExports = errors.New("nothing was changed, because the exports section omits existing exports or rules: add them to the file, or pass --remove-exports")
 
 // Run makes the changes, and stops at the first failure. A new plan continues from there.
 func (p *Plan) Run(ctx context.Context, o Options) error {
 	if !o.AllowRisk && slices.ContainsFunc(p.Changes, func(c *Change) bool { return c.Risk != "" }) {
 		return ErrRisk
 	}
-	if !o.RemoveExports && slices.ContainsFunc(p.Changes, func(c *Change) bool { return c.Kind == exportKind && c.Action == Remove }) {
+	if !o.RemoveExports && slices.ContainsFunc(p.Changes, func(c *Change) bool { return c.omits }) {
 		return ErrUnlistedExports
 	}
 	if o.DryRun {

@@ -59,6 +59,7 @@ func planExports(ctx context.Context, p *planner, list *yaml.Node) {
 		if len(changes) == 0 {
 			return nil
 		}
+		p.exports = next
 		// One request makes all the changes, atomically.
 		for _, c := range changes {
 			c.run = func(context.Context) error { return nil }
@@ -84,7 +85,10 @@ func findExport(list []api.Export, path string) (api.Export, bool) {
 
 func diffExports(old, next []api.Export) (changes []*Change) {
 	add := func(action Action, path string, from, to []string) {
-		changes = append(changes, &Change{Action: action, Kind: exportKind, Name: display(path), From: strings.Join(from, " "), To: strings.Join(to, " ")})
+		changes = append(changes, &Change{
+			Action: action, Kind: exportKind, Name: display(path), From: strings.Join(from, " "), To: strings.Join(to, " "),
+			omits: omitsRule(path, from, to),
+		})
 	}
 	for _, e := range next {
 		if o, ok := findExport(old, e.Path); !ok {
@@ -101,10 +105,21 @@ func diffExports(old, next []api.Export) (changes []*Change) {
 	return changes
 }
 
+// omitsRule reports whether the new rules of an export lack a client of the old ones, or are silent about its option
+// rdma. An upgrade may have added either, to keep the access that clients had.
+func omitsRule(path string, from, to []string) bool {
+	old, _ := exports.ParseEntry(path, from) // the server has checked it
+	next, _ := exports.ParseEntry(path, to)  // without rules, it is empty
+	return slices.ContainsFunc(old.Rules, func(o exports.Rule) bool {
+		i := slices.IndexFunc(next.Rules, func(r exports.Rule) bool { return r.Client == o.Client })
+		return i < 0 || o.Options.RDMA == exports.RDMAAdmitted && next.Rules[i].Options.RDMA == exports.RDMAUnstated
+	})
+}
+
 // checkExports has the server check the table, which it can only if all directories and junctions exist.
 func checkExports(ctx context.Context, p *planner, next []api.Export) error {
 	if len(p.errs) == 0 && !p.addsJunctions && !slices.ContainsFunc(next, func(e api.Export) bool { return p.creates(p.junctions.resolve(e.Path)) }) {
-		return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, DryRun: true})
+		return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, Inherit: p.inherit, DryRun: true})
 	}
 	return checkExportsSize(next, registry.Export{Ino: math.MaxUint64, Gen: math.MaxUint32})
 }
@@ -132,7 +147,7 @@ func replaceExports(ctx context.Context, p *planner, old, next []api.Export) err
 	}) {
 		return errors.New("the exports have changed since the diff was shown")
 	}
-	return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next})
+	return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, Inherit: p.inherit})
 }
 
 func sendExports(ctx context.Context, p *planner, req api.ExportRequest) error {

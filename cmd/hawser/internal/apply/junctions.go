@@ -15,10 +15,13 @@ import (
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/member"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // This section precedes those with paths, which may cross the junctions that it adds.
 var junctionSection = section{name: "junctions", plan: planJunctions, dump: dumpJunctions, rare: true, typedPaths: true}
+
+const junctionKind = "junction"
 
 // A junctionMap has the volume on each junction's directory, whose path crosses no other junction.
 type junctionMap map[string]string
@@ -86,19 +89,26 @@ func loadJunctions(ctx context.Context, client *api.Client) (list []api.Junction
 	list, err = client.Junctions(ctx, "")
 	list = slices.DeleteFunc(list, func(j api.Junction) bool { return j.State != "active" && j.State != api.JunctionLost })
 	slices.SortFunc(list, func(a, b api.Junction) int { return cmp.Compare(a.Exact(), b.Exact()) })
-	m = junctionMap{}
-	for _, j := range list {
+	return list, junctionsOf(list), err
+}
+
+func junctionsOf(outermostFirst []api.Junction) junctionMap {
+	m := junctionMap{}
+	for _, j := range outermostFirst {
 		m[m.directoryOf(j.Exact())] = j.Volume
 	}
-	return list, m, err
+	return m
 }
 
 func planJunctions(ctx context.Context, p *planner, list *yaml.Node) {
 	existing := slices.Sorted(maps.Keys(p.junctions))
-	p.planEntries(ctx, p.readEntries(ctx, list, []string{"path", "volume"}), func(ctx context.Context, e *entry) error {
+	p.planEntries(ctx, p.readEntries(ctx, list, []string{"path", "volume", "inherit"}), func(ctx context.Context, e *entry) error {
 		dir, volume := p.junctions.directoryOf(e.path), value(e, "volume", "", parseVolumeName)
 		if !e.has("volume") {
 			e.fail(e.line, "missing key %q", "volume")
+		}
+		if e.has("inherit") {
+			p.inherit[volume] = value(e, "inherit", false, parse.Bool)
 		}
 		if err := p.declare(e, "junction", display(dir)); err != nil || p.junctions[dir] == volume {
 			return err
@@ -156,7 +166,7 @@ func planNewJunction(ctx context.Context, p *planner, typed, dir, volume string)
 		return fmt.Errorf("%s is not empty, and a junction would hide its files", display(typed))
 	}
 	p.add(Change{
-		Action: Create, Kind: "junction", Name: display(typed), To: "volume=" + volume, path: afterPaths,
+		Action: Create, Kind: junctionKind, Name: display(typed), To: "volume=" + volume, path: afterPaths,
 		run: func(ctx context.Context) error {
 			added, err := p.client.AddJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath(dir), Volume: volume})
 			for _, notice := range added.Notices {
@@ -169,12 +179,21 @@ func planNewJunction(ctx context.Context, p *planner, typed, dir, volume string)
 	return nil
 }
 
-func dumpJunctions(_ context.Context, d *dumper) (list []record, _ error) {
+func dumpJunctions(ctx context.Context, d *dumper) (list []record, _ error) {
+	if len(d.junctionList) == 0 {
+		return nil, nil
+	}
+	all, err := declaredExports(ctx, d.client.Exports)
+	exported := newAccess(d.junctions, all).exported
 	for _, j := range d.junctionList {
 		d.use(path.Dir(j.Exact()))
-		list = append(list, record{text("path", j.Exact()), text("volume", j.Volume)})
+		r := record{text("path", j.Exact()), text("volume", j.Volume)}
+		if j.Inherits == exported[j.Volume] { // the exports imply the opposite
+			r = append(r, plain("inherit", fmt.Sprint(j.Inherits)))
+		}
+		list = append(list, r)
 	}
-	return list, nil
+	return list, err
 }
 
 // hidden reports whether a record is about a directory that a junction covers. Applying it

@@ -40,6 +40,9 @@ type planner struct {
 	pools         []api.Pool  // nil until findPool needs them
 	junctions     junctionMap // as the plan leaves them
 	addsJunctions bool
+	placed        []api.Junction          // the junctions before the plan
+	inherit       map[string]bool         // as declared, by volume
+	exports       []api.Export            // as the plan leaves them, or nil if it does not change them
 	deferred      []func(context.Context) // steps that follow all sections
 
 	errs    []*yamlfile.LineError
@@ -71,12 +74,12 @@ func newPlanner(ctx context.Context, client *api.Client) (_ *planner, err error)
 	p := &planner{
 		Plan: &Plan{Changes: []*Change{}}, client: client,
 		dirs: map[string]*api.Directory{}, classes: map[string]api.Class{}, owners: map[string]uint32{}, declared: map[string]int{},
-		reserved: map[string]int{}, schedules: map[string]api.VolumeSnapshots{},
+		reserved: map[string]int{}, schedules: map[string]api.VolumeSnapshots{}, inherit: map[string]bool{},
 	}
 	if err := catchUp(ctx, client); err != nil {
 		return nil, err
 	}
-	if _, p.junctions, err = loadJunctions(ctx, client); err != nil {
+	if p.placed, p.junctions, err = loadJunctions(ctx, client); err != nil {
 		return nil, err
 	}
 	if p.claimRoots, err = loadClaimRoots(ctx, client); err != nil {
@@ -91,6 +94,7 @@ func (p *planner) planFile(ctx context.Context, root *yaml.Node) {
 	for _, step := range p.deferred {
 		step(ctx)
 	}
+	p.step(ctx, root.Line, p.planAccess)
 	p.step(ctx, root.Line, p.noticeKeptPurges)
 	slices.SortStableFunc(p.errs, func(a, b *yamlfile.LineError) int { return a.Line - b.Line })
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(cmp.Or(a.path, noPath), cmp.Or(b.path, noPath)) })

@@ -29,6 +29,7 @@ type Restorer struct {
 	missing   map[string]bool           // the roots of volumes and the directories of junctions that are not restored
 	skipped   map[int]error             // by the entry's number
 	files     map[string]*restoredFiles // by volume
+	inherit   map[string]bool           // by volume, once the exports are being restored
 	lost      []string
 }
 
@@ -282,6 +283,8 @@ func (r *Restorer) applyEntries(ctx context.Context, section string, list []save
 		return nil, err
 	}
 	p.restoring = true
+	maps.Copy(p.inherit, r.inherit)
+	maps.DeleteFunc(p.inherit, func(volume string, _ bool) bool { return p.junctions.placeOf(volume) == "" })
 	p.planFile(ctx, fileOf(section, list))
 	if len(p.errs) > 0 {
 		return p.errs[0].Err, ctx.Err()

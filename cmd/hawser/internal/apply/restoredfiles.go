@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -22,6 +23,7 @@ type restoredFiles struct {
 	junctions junctionMap
 	place     string   // the directory of the junction that the volume was in, if that is known
 	inherits  bool     // it had exports from around that junction
+	stated    *bool    // whether that junction inherited, unless the exports imply it
 	seals     []string // unless hasSettings is true
 }
 
@@ -86,7 +88,7 @@ func (r *Restorer) readAccessOf(ctx context.Context, volume string, f *restoredF
 		f.junctions["/"+volume+string(j.Path)] = savedName(r.options.Saved.Volumes, j.ID)
 	}
 	for i, d := range access.Above {
-		f.inherits = f.inherits || len(d.Clients) > 0
+		f.inherits, f.stated = f.inherits || len(d.Clients) > 0, cmp.Or(f.stated, d.Inherits)
 		outer := savedName(r.options.Saved.Volumes, d.Volume)
 		if outer == "" {
 			continue
@@ -122,7 +124,7 @@ func (f *restoredFiles) readDump(volume string, entries map[string][]savedEntry)
 			f.junctions[dir] = inner
 		}
 	}
-	f.place = junctions.placeOf(volume)
+	f.place, f.stated = junctions.placeOf(volume), statedInheritance(entries, volume)
 	for _, e := range entries[exportSection.name] {
 		dir := e.exported(junctions)
 		if volumeOf(dir) == volume || junctions.encloses(dir, "/"+volume) {

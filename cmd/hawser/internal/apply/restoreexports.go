@@ -15,6 +15,7 @@ import (
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/jobs/backup"
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 // A grant is one rule of an export.
@@ -49,6 +50,7 @@ func (r *Restorer) ApplyExports(ctx context.Context) error {
 		}
 	}
 	r.nameUnsaved(earlier, saved)
+	r.chooseInheritance(saved)
 	kept = r.omitWidening(kept, earlier)
 	var list []savedEntry
 	for _, e := range r.entries[exportSection.name] {
@@ -67,6 +69,41 @@ func (r *Restorer) ApplyExports(ctx context.Context) error {
 		return fmt.Errorf("restore the exports: %w", err)
 	}
 	return nil
+}
+
+// statedInheritance returns the key inherit of a volume's saved junction, or nil.
+func statedInheritance(entries map[string][]savedEntry, volume string) *bool {
+	for _, e := range entries[junctionSection.name] {
+		if inherits, err := parse.Bool(e.get("inherit")); err == nil && e.get("volume") == volume {
+			return &inherits
+		}
+	}
+	return nil
+}
+
+// chooseInheritance lets a restored junction inherit only if it did so both in the dump and for the restored files.
+func (r *Restorer) chooseInheritance(saved []grant) {
+	r.inherit = map[string]bool{}
+	for _, volume := range slices.Sorted(maps.Values(r.restoredJunctions())) {
+		inherits := !slices.ContainsFunc(saved, func(g grant) bool { return volumeOf(g.dir) == volume })
+		if stated := statedInheritance(r.entries, volume); stated != nil {
+			inherits = *stated
+		}
+		if f := r.files[volume]; inherits && f != nil && f.wasRestricted(volume) {
+			inherits = false
+			r.lose("volume %s does not inherit exports, because its files admitted only the clients of its own: see `hawser export inherit`", volume)
+		}
+		r.inherit[volume] = inherits
+	}
+}
+
+// wasRestricted reports whether a volume was in a junction that did not inherit.
+func (f *restoredFiles) wasRestricted(volume string) bool {
+	if f.stated != nil {
+		return !*f.stated
+	}
+	hadRules := func(dir string) bool { return volumeOf(dir) == volume && len(f.exports[dir]) > 0 } // its junction is listed even without any
+	return f.place != "" && slices.ContainsFunc(slices.Collect(maps.Keys(f.exports)), hadRules)
 }
 
 func (r *Restorer) omitGrant(g *grant, reason string) {
@@ -186,19 +223,15 @@ func (r *Restorer) omitWidening(kept []grant, earlier []earlierGrant) []grant {
 	return kept
 }
 
-// omitInherited removes the rules that a restricted volume would inherit, because it has lost its junction or all of its own rules.
+// omitInherited removes the rules that a restricted volume would inherit, because it has lost its junction.
 func (r *Restorer) omitInherited(kept []grant) []grant {
 	junctions := r.restoredJunctions()
 	for _, volume := range slices.Sorted(maps.Keys(r.files)) {
-		f, isOwn := r.files[volume], func(dir string) bool { return volumeOf(dir) == volume }
-		hadRules := func(dir string) bool { return isOwn(dir) && len(f.exports[dir]) > 0 } // its junction is listed even without any
-		wasRestricted := f.place != "" && slices.ContainsFunc(slices.Collect(maps.Keys(f.exports)), hadRules)
-		isRestricted := junctions.placeOf(volume) != "" && slices.ContainsFunc(kept, func(g grant) bool { return isOwn(g.dir) })
-		if !wasRestricted || isRestricted {
+		if !r.files[volume].wasRestricted(volume) || junctions.placeOf(volume) != "" {
 			continue
 		}
 		kept = slices.DeleteFunc(kept, func(g grant) bool {
-			inherited := !isOwn(g.dir) && junctions.encloses(g.dir, "/"+volume)
+			inherited := volumeOf(g.dir) != volume && junctions.encloses(g.dir, "/"+volume)
 			if inherited {
 				r.omitGrant(&g, fmt.Sprintf("it would cover volume %s, which admitted only the clients of its own exports", volume))
 			}

@@ -138,10 +138,6 @@ func TestInnerVolumeOfAnEarlierRelease(t *testing.T) {
 		dump:    "exports: [{path: /, clients: [192.0.2.1(rw)]}]",
 		earlier: junction + "exports: [{path: /, clients: [192.0.2.1(rw)]}, {path: /outer, clients: [192.0.2.1(ro)]}]",
 		lost:    "/ to 192.0.2.1(rw) is omitted, because it would cover volume main",
-	}, {
-		dump:    junction + "exports: [{path: /outer, clients: [192.0.2.1]}]",
-		earlier: junction + "exports: [{path: /outer, clients: [192.0.2.1]}, {path: /main, clients: [192.0.2.2]}]",
-		lost:    "/outer to 192.0.2.1 is omitted, because it would cover volume main, which admitted only",
 	}} {
 		c := startCluster(t)
 		c.apply("volumes: [{name: outer}]\ndirectories: [{path: /outer/j}]")
@@ -152,5 +148,32 @@ func TestInnerVolumeOfAnEarlierRelease(t *testing.T) {
 		if lost := strings.Join(r.Lost(), "\n"); err != nil || len(list) > 0 || !strings.Contains(lost, x.lost) {
 			t.Errorf("got the exports %+v (%v), and the list:\n%s", list, err, lost)
 		}
+	}
+}
+
+// TestRestoredInheritance restores a volume in a junction. The clients around that may get it only if both the dump
+// and the time of its files say so.
+func TestRestoredInheritance(t *testing.T) {
+	const outer, own = "{path: /outer, clients: [192.0.2.1]}", ", {path: /main, clients: [192.0.2.2]}"
+	file := func(inherit, exports string) string {
+		return "junctions: [{path: /outer/j, volume: main" + inherit + "}]\nexports: [" + outer + exports + "]"
+	}
+	for _, x := range []struct {
+		dump, earlier string
+		inherits      bool
+	}{
+		{file(", inherit: true", own), file(", inherit: true", own), true},
+		{file(", inherit: true", own), file("", own), false},
+		{file("", ""), file("", own), false},
+		{file("", ""), file(", inherit: false", ""), false},
+		{file(", inherit: false", ""), file("", ""), false},
+	} {
+		c := startCluster(t)
+		c.apply("volumes: [{name: outer}]\ndirectories: [{path: /outer/j}]")
+		r := c.earlierFiles(x.dump, x.earlier)
+		check(t, r.ApplySettings(t.Context(), false))
+		check(t, r.ApplyExports(t.Context()))
+		c.wantInherits(x.dump+" for the files of "+x.earlier, "main", x.inherits)
+		c.wantInherits("the restore", "outer", true)
 	}
 }

@@ -20,7 +20,7 @@ func applyCommand() *cobra.Command {
 		Use: "apply", Short: "Make volumes, classes, quotas, schedules, exports and addresses match a file", Args: cobra.NoArgs,
 		Long: "Validate a YAML file, show how the cluster differs from it, and make those changes. It creates missing\n" +
 			"directories, deletes no data, and is safe to repeat. What the file does not list stays, but an\n" +
-			"exports section must list all exports. `hawser cluster dump` prints a file to start from.\n\n" +
+			"exports section must list all rules. `hawser cluster dump` prints a file to start from.\n\n" +
 			"  volumes:     [{name: scratch, copies: 2}, {name: sets}]\n" +
 			"  junctions:   [{path: /main/sets, volume: sets}]\n" +
 			"  directories: [{path: /main/runs, mode: \"0770\", user: 1000, group: 1000}]\n" +
@@ -30,7 +30,7 @@ func applyCommand() *cobra.Command {
 			"  exports:     [{path: /main, clients: [\"10.0.0.0/24(rw)\"]}]\n" +
 			"  addresses:   [{address: 10.0.0.50/24}]\n\n" +
 			"It converts no existing file to another class. These changes need --allow-reduced-protection:\n\n" +
-			"  - another owner or wider access for a directory that is not empty\n" +
+			"  - another owner or wider access for a directory that is not empty, also through an export or a junction\n" +
 			"  - less redundancy or durability for the new files of such a directory\n" +
 			"  - a schedule that keeps fewer snapshots or backups\n" +
 			"  - a rule that can delete or move existing entries, or that stops copying",
@@ -39,8 +39,8 @@ func applyCommand() *cobra.Command {
 	var options apply.Options
 	file := cmd.Flags().StringP("file", "f", "", "the cluster file, or - for standard input (required)")
 	cmd.Flags().BoolVar(&options.DryRun, "dry-run", false, "validate and show the changes without making them")
-	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept less redundancy or durability for new files, and fewer future snapshots")
-	cmd.Flags().BoolVar(&options.RemoveExports, "remove-exports", false, "remove the exports that the file's exports section omits, instead of failing")
+	cmd.Flags().BoolVar(&options.AllowRisk, "allow-reduced-protection", false, "accept wider access, less redundancy or durability for new files, and fewer future snapshots")
+	cmd.Flags().BoolVar(&options.RemoveExports, "remove-exports", false, "remove the exports and rules that the file's exports section omits, instead of failing")
 	exitCode := cmd.Flags().Bool("exit-code", false, "with --dry-run, exit 2 if the cluster differs from the file; an error still exits 1")
 	return withJSON(action(cmd, noTimeout, func(ctx context.Context, c *call) error {
 		if *exitCode && !options.DryRun {

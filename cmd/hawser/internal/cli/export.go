@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,12 +15,13 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/internal/bytename"
 	"github.com/hawserfs/hawser/internal/exports"
+	"github.com/hawserfs/hawser/internal/parse"
 )
 
 const exportHelp = `Control which clients may use which directories. PATH is /, /VOLUME or /VOLUME/DIRECTORY.
 A rule is CLIENT(OPTIONS), as in exports(5). A change applies on every node when the command returns.
 The innermost export that matches a client applies: an inner export does not exclude an outer one's clients.
-But a volume in a junction admits only the clients of its own exports, if it has any.
+But a volume in a junction admits only the clients of its own exports, unless it inherits.
 
 Clients, in order of precedence:
   192.0.2.7, 2001:db8::7, gpu1.example.com    one host
@@ -65,7 +67,7 @@ func exportCommand() *cobra.Command {
 		Use: "export", Short: "Control which clients may use which directories", Long: exportHelp,
 		Example: "  hawser export add /main '192.0.2.0/24(rw)'\n  hawser export list",
 	}
-	cmd.AddCommand(exportList(), exportApply(), exportCheck())
+	cmd.AddCommand(exportList(), exportApply(), exportInherit(), exportCheck())
 	cmd.AddCommand(exportChange(api.ExportAdd, exportArgs, &cobra.Command{
 		Use: "add PATH CLIENT(OPTIONS)...", Short: "Export a directory, or add clients to its export", Args: cobra.MinimumNArgs(2),
 		Example: "  hawser export add /main '192.0.2.0/24(rw)' '*.example.com(ro)'",
@@ -81,8 +83,24 @@ func exportCommand() *cobra.Command {
 	return cmd
 }
 
-func exportArgs(args []string) ([]api.Export, error) {
-	return []api.Export{{Path: args[0], Clients: args[1:]}}, nil
+func exportArgs(args []string) (api.ExportRequest, error) {
+	return api.ExportRequest{Exports: []api.Export{{Path: args[0], Clients: args[1:]}}}, nil
+}
+
+func exportInherit() *cobra.Command {
+	return exportChange(api.ExportAdd, func(args []string) (api.ExportRequest, error) {
+		inherits, err := parse.Bool(args[1])
+		if err != nil {
+			err = fmt.Errorf("%q %w", args[1], err)
+		}
+		return api.ExportRequest{Exports: []api.Export{}, Inherit: map[string]bool{strings.Trim(args[0], "/"): inherits}}, err
+	}, &cobra.Command{
+		Use: "inherit VOLUME true|false", Short: "Choose whether a volume admits the clients around its junction", Args: cobra.ExactArgs(2),
+		Long: "A volume that inherits admits the clients of the exports around its junction, besides those of its own.\n" +
+			"It ceases to with `export set` of its root, and with its first export, unless `export add` gives\n" +
+			"that to a volume with files. Removing an export never lets a volume inherit.",
+		Example: "  hawser export inherit laion true",
+	})
 }
 
 func exportApply() *cobra.Command {
@@ -94,11 +112,12 @@ func exportApply() *cobra.Command {
 		Example: "  hawser export apply -f /etc/exports --dry-run\n  hawser export apply -f exports.yaml",
 	}
 	file := cmd.Flags().StringP("file", "f", "", "the exports file, or - for standard input (required)")
-	return exportChange(api.ExportApply, func([]string) ([]api.Export, error) {
+	return exportChange(api.ExportApply, func([]string) (req api.ExportRequest, err error) {
 		if *file == "" {
-			return nil, usageError(cmd, errors.New("missing flag -f FILE"))
+			return req, usageError(cmd, errors.New("missing flag -f FILE"))
 		}
-		return readInput(cmd, *file, readExports)
+		req.Exports, err = readInput(cmd, *file, readExports)
+		return req, err
 	}, cmd)
 }
 
@@ -118,18 +137,19 @@ func readExports(name string, r io.Reader) ([]api.Export, error) {
 	return list, nil
 }
 
-// exportChange makes cmd request an action on the exports that input returns.
-func exportChange(action api.ExportAction, input func(args []string) ([]api.Export, error), cmd *cobra.Command) *cobra.Command {
+// exportChange makes cmd send the request that input returns, with an action.
+func exportChange(action api.ExportAction, input func(args []string) (api.ExportRequest, error), cmd *cobra.Command) *cobra.Command {
 	dryRun := cmd.Flags().Bool("dry-run", false, "show the changes without making them")
 	return report(cmd, noTimeout, func(ctx context.Context, c *call) (api.ExportChange, error) {
-		list, err := input(c.args)
+		req, err := input(c.args)
 		if err != nil {
 			return api.ExportChange{}, err
 		}
 		// An unreachable node costs health.takeover_after, which is at most a minute.
 		ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
 		defer cancel()
-		return c.ChangeExports(ctx, api.ExportRequest{Action: action, Exports: list, DryRun: *dryRun})
+		req.Action, req.DryRun = action, *dryRun
+		return c.ChangeExports(ctx, req)
 	}, writeExportChange)
 }
 
@@ -144,11 +164,14 @@ func writeExportChange(w io.Writer, c api.ExportChange) {
 	for _, e := range c.Added {
 		fmt.Fprintln(w, "+", exportLine(e))
 	}
+	for _, volume := range slices.Sorted(maps.Keys(c.Inherit)) {
+		fmt.Fprintf(w, "~ volume %s: inherit=%t\n", volume, c.Inherit[volume])
+	}
 	writeEach(w, "notice:", c.Notices)
 	for _, node := range c.Unconfirmed {
 		fmt.Fprintf(w, "notice: node %s did not respond; it serves no client until it has the change\n", node)
 	}
-	if len(c.Removed)+len(c.Added) == 0 {
+	if len(c.Removed)+len(c.Added)+len(c.Inherit) == 0 {
 		fmt.Fprintln(w, "no changes")
 	} else if c.DryRun {
 		fmt.Fprintln(w, "dry run: nothing was changed")

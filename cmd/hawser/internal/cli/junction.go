@@ -59,9 +59,9 @@ func junctionList() *cobra.Command {
 	}, shortTimeout, func(ctx context.Context, c *call) ([]api.Junction, error) {
 		return c.Junctions(ctx, c.optionalArg(0))
 	}, asList("no junctions", func(t io.Writer, list []api.Junction) {
-		fmt.Fprintln(t, "PATH\tVOLUME\tSTATE")
+		fmt.Fprintln(t, "PATH\tVOLUME\tSTATE\tINHERITS")
 		for _, j := range list {
-			fmt.Fprintf(t, "%s\t%s\t%s\n", bytename.Path(j.Exact()), j.Volume, j.State)
+			fmt.Fprintf(t, "%s\t%s\t%s\t%t\n", bytename.Path(j.Exact()), j.Volume, j.State, j.Inherits)
 		}
 	}))
 }

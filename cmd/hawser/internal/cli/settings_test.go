@@ -152,7 +152,8 @@ var notSettings = exemptions{
 	"It says how to carry out one request.": `api.Class.Convert api.RemoteRequest.NoCheck api.AddressRequest.Node api.AddressRequest.Force
 		api.LifecycleRule.Confirmed api.ExportRequest.DryRun api.Export.Line api.ScheduleRequest.AtLeast api.ScheduleRequest.Confirmed api.DirectoryRequest.Unshare
 		api.CreateBackupRequest.Full api.CreateBackupRequest.IfDue api.CreateBackupRequest.Confirmed backup.Spec.Unreachable`,
-	"It is another encoding of the path.": `api.exactPath.PathBytes api.CreateBackupRequest.Directory`,
+	"TestInheritanceIsStored and TestRestoredInheritance cover it.": `api.ExportRequest.Inherit api.Junction.Inherits`,
+	"It is another encoding of the path.":                           `api.exactPath.PathBytes api.CreateBackupRequest.Directory`,
 	"It reports usage, state or advice.": `api.Class.Conversion api.Class.Warning
 		api.Volume.Files api.Volume.Bytes api.Volume.State api.Volume.Until api.Volume.Warning
 		api.Quota.UsedBytes api.Quota.UsedFiles api.Quota.Counting api.Quota.State api.Quota.Covered api.Quota.Inherited api.Quota.GraceUntil
@@ -193,6 +194,7 @@ var notRestored = exemptions{"The destination belongs to the old cluster.": "Cre
 // notInDumps has the keys of a cluster file that no dump uses.
 var notInDumps = exemptions{
 	"Only an ACL that a client has set needs it.":                        "directories.keep_acl",
+	"Only a junction whose exports imply the opposite needs it.":         "junctions.inherit",
 	"A dump has the options in each client's rule.":                      "exports.options",
 	"It is not stored, but follows from the seals of the inner volumes.": "seals.junctions",
 }

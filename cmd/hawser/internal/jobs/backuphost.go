@@ -104,6 +104,11 @@ func outerDirs(table *exports.Table, id cluster.VolumeID) (list []backup.OuterDi
 			list = append(list, backup.OuterDir{Volume: outer, Path: []byte(path), Clients: exports.Texts(rules[dir])})
 		}
 	}
+	if len(list) > 0 {
+		if inherits, stated := table.Inherits[table.Junctions.Of(id).ID]; stated {
+			list[0].Inherits = &inherits
+		}
+	}
 	return list
 }
 

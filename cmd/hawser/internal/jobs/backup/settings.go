@@ -65,6 +65,8 @@ type OuterDir struct {
 	Volume  cluster.VolumeID `json:"volume"`
 	Path    []byte           `json:"path_base64,omitempty"` // empty for the root of Volume, or such as "/a/b"
 	Clients []string         `json:"clients,omitempty"`
+	// Inherits, in the first of a list, is the junction's entry in exports.Table.Inherits, if it has one.
+	Inherits *bool `json:"inherits,omitempty"`
 }
 
 // Rules holds the lifecycle rules of a volume, and what keeps them from deleting.

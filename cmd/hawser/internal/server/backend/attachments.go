@@ -166,7 +166,7 @@ func (svc *exportService) dropTableRule(ctx context.Context, name string, addr n
 			return nil
 		}
 		if err == nil {
-			_, err = store.Commit(ctx, &exports.Table{Version: old.Version + 1, Exports: rest})
+			_, err = store.Commit(ctx, store.Next(old, rest, nil))
 		}
 		if !errors.Is(err, cluster.ECONFLICT) {
 			return err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
@@ -103,7 +104,7 @@ func (svc *exportService) ExportRoot(ctx context.Context, name string) (api.Expo
 	if a.Type != cluster.TypeDirectory {
 		return api.ExportRoot{}, cluster.ENOTDIR.Errorf("%s is not a directory", bytename.Path(name))
 	}
-	return api.ExportRoot{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen, Created: a.Btime}, nil
+	return api.ExportRoot{Volume: v.Info.ID, Ino: a.Ino, Gen: a.Gen, Created: a.Btime, Empty: v.View().EntryCount(a.Ino) == 0}, nil
 }
 
 // Exports lists the exports, and flags those whose directory was moved or deleted. It does not look
@@ -206,6 +207,16 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 	}
 	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
 	edit := splitEdit(stored, next, attached)
+	if edit.table, change.Inherit, err = svc.settleInheritance(ctx, r, req, stored, edit.table); err != nil {
+		return change, err
+	}
+	next.Inherits = edit.table.Inherits
+	for _, e := range change.Added {
+		added, _ := next.Find(e.Path)
+		if id := added.Dir.Volume; next.Junctions.Of(id) != nil && !next.Restricted()[id] {
+			change.Notices = append(change.Notices, fmt.Sprintf("%s also admits the clients around its junction: see `hawser export inherit`", r.VolumePath(id)))
+		}
+	}
 	if req.Action == api.ExportApply {
 		edit.detach = orphanedAttachments(r)
 		change.Removed = append(change.Removed, describeAttachments(edit.detach)...)
@@ -217,6 +228,57 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 	}
 	change.Unconfirmed, err = svc.commitEdit(ctx, r, stored, edit)
 	return change, err
+}
+
+// settleInheritance returns the successor of stored that has the exports of edited, and the volumes whose inheritance
+// has changed. Only req.Inherit begins an inheritance.
+func (svc *exportService) settleInheritance(ctx context.Context, r registry.View, req api.ExportRequest, stored, edited *exports.Table) (_ *exports.Table, changed map[string]bool, _ error) {
+	inherit, was, changed := map[cluster.VolumeID]bool{}, stored.Restricted(), map[string]bool{}
+	for _, e := range edited.Exports {
+		if stored.Junctions.Of(e.Dir.Volume) == nil || was[e.Dir.Volume] {
+			continue
+		}
+		if ends, err := svc.endsInheritance(ctx, r, req, stored, e); err != nil {
+			return nil, nil, err
+		} else if ends {
+			inherit[e.Dir.Volume] = false
+		}
+	}
+	stated := map[cluster.VolumeID]bool{}
+	for name, inherits := range req.Inherit {
+		v, err := namedVolume(r, name)
+		if err != nil {
+			return nil, nil, err
+		}
+		if stored.Junctions.Of(v.ID) == nil {
+			return nil, nil, cluster.EINVAL.Errorf("volume %s is in no junction: see `hawser junction list`", name)
+		}
+		inherit[v.ID], stated[v.ID] = inherits, true
+	}
+	next := svc.member.Exports().Next(stored, edited.Exports, inherit)
+	restricted := next.Restricted()
+	for _, v := range r.Volumes() {
+		if stated[v.ID] && inherit[v.ID] == restricted[v.ID] {
+			return nil, nil, fsm.LevelError{Feature: registry.FeatureInheritance}
+		}
+		if was[v.ID] != restricted[v.ID] {
+			changed[v.Name] = was[v.ID]
+		}
+	}
+	return next, changed, nil
+}
+
+// endsInheritance reports whether an export makes its volume admit only the clients of its own exports. A volume's
+// first export does, but adding a client never takes files away from the others. Setting the clients of the root does too.
+func (svc *exportService) endsInheritance(ctx context.Context, r registry.View, req api.ExportRequest, stored *exports.Table, e exports.Export) (bool, error) {
+	first := !slices.ContainsFunc(stored.Exports, func(o exports.Export) bool { return o.Dir.Volume == e.Dir.Volume })
+	rootPath := r.VolumePath(e.Dir.Volume)
+	if first && req.Action == api.ExportAdd {
+		root, err := svc.routed.ExportRoot(ctx, rootPath)
+		return root.Empty, err
+	}
+	isRoot := func(named api.Export) bool { return r.ResolvePath(named.Path) == rootPath }
+	return first || req.Action == api.ExportSet && slices.ContainsFunc(req.Exports, isRoot), nil
 }
 
 // commitEdit detaches last, so that a rule that moves into the table applies throughout.

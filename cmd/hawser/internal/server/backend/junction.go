@@ -30,7 +30,10 @@ func (svc *junctionService) Junctions(ctx context.Context, name string) ([]api.J
 	if err != nil {
 		return nil, err
 	}
-	all := r.Junctions()
+	if err := svc.member.Exports().Refresh(); err != nil {
+		return nil, err
+	}
+	all, restricted := r.Junctions(), svc.member.Exports().Table().Restricted()
 	selected := all
 	if first, rest := splitVolume(r.ResolvePath(name)); first != "" {
 		v, err := namedVolume(r, first)
@@ -42,6 +45,7 @@ func (svc *junctionService) Junctions(ctx context.Context, name string) ([]api.J
 	list, paths := []api.Junction{}, r.JunctionPaths(all)
 	for _, j := range selected {
 		described := describeJunction(r, j, paths[j.ID])
+		described.Inherits = j.State == registry.JunctionActive && !restricted[j.Target]
 		if svc.member.JunctionIsLost(j) {
 			described.State = api.JunctionLost
 		}
@@ -127,6 +131,7 @@ func (svc *junctionService) AddJunction(ctx context.Context, req api.JunctionReq
 	}
 	added := describeJunction(r, j, r.JunctionPaths(append(r.Junctions(), j))[j.ID])
 	change := svc.describeChange(r, j)
+	added.Inherits = !change.table.Restricted()[j.Target]
 	added.Notices = slices.Concat(change.inherited(), accessNotices(r, before, change.table), change.bypassedModes(v.View()), change.leftBehind(), change.overlaps())
 	if parent.Pool != target.Pool {
 		added.Notices = append(added.Notices, portNotices(r, target.Pool)...)

@@ -76,6 +76,13 @@ func (ns namespace) export(pairs ...string) {
 	ns.is("export", err, nil)
 }
 
+// inherit lets a volume inherit again.
+func (ns namespace) inherit(volume string) {
+	ns.t.Helper()
+	_, err := ns.ChangeExports(within(ns.t), api.ExportRequest{Action: api.ExportAdd, Exports: []api.Export{}, Inherit: map[string]bool{volume: true}})
+	ns.is("inherit", err, nil)
+}
+
 func (ns namespace) parent(fh client.FH) client.FH {
 	ns.t.Helper()
 	r, err := ns.nfs.Do(within(ns.t), client.NewCompound().PutFH(fh).Plain(proto.OpLookupp, proto.OpGetfh))
@@ -214,6 +221,7 @@ func TestJunctionExports(t *testing.T) {
 	}
 
 	ns.export("/main/other", "rw")
+	ns.inherit("nested")
 	_, err = create("4")
 	ns.is("beside the export", err, proto.ErrStale)
 	if got := ns.names("/") + " " + ns.names("/main"); got != "main other" {
@@ -247,7 +255,7 @@ func TestJunctionWidensNothing(t *testing.T) {
 		}
 	}
 	for _, exported := range []string{"/inner", "/main/a/j/d"} {
-		change(api.ExportAdd, api.Export{Path: exported, Clients: []string{"192.0.2.1(rw)"}}, "lose access to /inner", "lose access to /nested")
+		change(api.ExportSet, api.Export{Path: exported, Clients: []string{"192.0.2.1(rw)"}}, "lose access to /inner", "lose access to /nested")
 		for path, want := range map[string]error{"/main/a/j": proto.ErrAccess, "/inner": proto.ErrNoent, "/nested": proto.ErrNoent} {
 			_, err := ns.nfs.Walk(ctx, path)
 			ns.is(path, err, want)
@@ -263,7 +271,10 @@ func TestJunctionWidensNothing(t *testing.T) {
 		if err != nil || len(entries) != 1 || len(entries[0].Attrs.Handle) > 0 || ns.names("/") != "main" {
 			t.Errorf("the listings are %+v, %v and %q", entries, err, ns.names("/"))
 		}
-		change(api.ExportRemove, api.Export{Path: exported}, "gain access to /inner", "gain access to /nested")
+		change(api.ExportRemove, api.Export{Path: exported})
+		_, err = ns.nfs.Walk(ctx, "/main/a/j")
+		ns.is("without any export of its own", err, proto.ErrAccess)
+		ns.inherit("inner")
 		ns.walk("/main/a/j/n")
 	}
 }

@@ -31,7 +31,7 @@ func (in *inodeReader) get(r *Request, f File) (Attr, error) {
 	if err != nil {
 		return Attr{}, err
 	}
-	if !ok || a.Nlink == 0 && !in.accessible(&a) || in.View.Removed(&a) {
+	if !ok || in.nameless(&a) && !in.accessible(&a) || in.View.Removed(&a) {
 		return Attr{}, cluster.ESTALE
 	}
 	if in.mirror.switching(&a) {
@@ -83,11 +83,15 @@ func (in *inodeReader) forRead(r *Request, f File) (Attr, error) {
 //     name would otherwise succeed, and be lost.
 //   - Gets no new name (System.Link).
 
+// nameless reports whether a file is unlinked, or has all its names in a removed tree.
+func (in *inodeReader) nameless(a *Attr) bool { return a.Nlink == 0 || in.View.InTrash(a) }
+
 // accessible reports whether an unlinked file is still accessible: it is open here, it has a recorded
 // open or an Aside, or a fenced front-end may have had it open. Otherwise it is about to be freed.
 func (in *inodeReader) accessible(a *Attr) bool {
 	_, aside := in.View.Aside(a.Ino)
-	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino)
+	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino) ||
+		a.Nlink > 0 && in.cfg.Now() < in.View.HoldEnds()
 }
 
 // AsideIno returns the inode number in a name that a client gives to a removed file, or 0 for any other name.
@@ -109,7 +113,7 @@ func (in *inodeReader) admitChange(r *Request, f File) error {
 		return nil
 	}
 	a, err := in.get(r, f)
-	if err == nil && a.Nlink == 0 && !in.hasRecord(f.Ino, isCallers) && !in.isAsideFor(r, f.Ino) {
+	if err == nil && in.nameless(&a) && !in.hasRecord(f.Ino, isCallers) && !in.isAsideFor(r, f.Ino) {
 		return cluster.ESTALE
 	}
 	return err

@@ -71,6 +71,11 @@ func (c *call) write(f File, off uint64, p []byte) error {
 	if err != nil {
 		return err
 	}
+	if m.View.InTrash(&a) { // the write would change what an undo returns
+		if err := m.inodes.admitChange(r, f); err != nil {
+			return err
+		}
+	}
 	if off > cluster.MaxFileSize || n > cluster.MaxFileSize-off {
 		return cluster.EFBIG
 	}

@@ -239,6 +239,7 @@ type RestoredEntry struct{ Name, As string }
 type RestoreEntries struct {
 	Bin, From, To cluster.Ino
 	Entries       []RestoredEntry
+	MovesLinks    bool // as in UndoRemoval
 }
 
 func applyRestoreEntries(tx *fsm.Tx, _ *fsm.Envelope, c *RestoreEntries, dst []byte) ([]byte, cluster.Errno) {
@@ -314,6 +315,13 @@ func (c *RestoreEntries) restore(tx *fsm.Tx, e RestoredEntry) cluster.Errno {
 	entry, _ := findDirent(tx, &rec, c.From, e.Name)
 	errno := moveEntry(tx, &rec, &n, &from, &entry, &to, e.As)
 	n.leaveBin(tx)
-	n.joinTree(tx, &to)
+	if !c.MovesLinks {
+		n.joinTree(tx, &to)
+		return errno
+	}
+	origin, _ := loadInode(tx, Origin(&from.Attr))
+	old := n.quota.tree
+	n.joinTreeFrom(tx, &to, origin.quota.tree)
+	n.noteOrigin(tx, old)
 	return errno
 }

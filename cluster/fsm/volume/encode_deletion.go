@@ -111,7 +111,7 @@ func (c RestoreEntries) AppendTo(dst []byte) []byte {
 	for _, e := range c.Entries {
 		dst = codec.AppendString(codec.AppendString(dst, e.Name), e.As)
 	}
-	return dst
+	return optionMovesLinks.appendIf(dst, c.MovesLinks)
 }
 
 func (c *RestoreEntries) decode(d *codec.Dec) {
@@ -124,6 +124,7 @@ func (c *RestoreEntries) decode(d *codec.Dec) {
 	for range n {
 		c.Entries = append(c.Entries, RestoredEntry{d.String(cluster.MaxName), d.String(cluster.MaxName)})
 	}
+	c.MovesLinks = optionMovesLinks.take(d)
 }
 
 // Kind returns KindSizeRemoval.
@@ -131,9 +132,23 @@ func (SizeRemoval) Kind() fsm.Kind { return KindSizeRemoval }
 
 // AppendTo appends the command's encoding to dst.
 func (c SizeRemoval) AppendTo(dst []byte) []byte {
-	return appendUvarints(dst, uint64(c.Ino), c.Size.Inodes, c.Size.Bytes)
+	dst = appendUvarints(dst, uint64(c.Ino), c.Size.Inodes, c.Size.Bytes)
+	if len(c.Files) > 0 {
+		dst = codec.AppendUvarint(dst, uint64(c.Removed))
+	}
+	for _, f := range c.Files {
+		dst = appendUvarints(dst, uint64(f.Ino), uint64(f.Names))
+	}
+	return dst
 }
 
 func (c *SizeRemoval) decode(d *codec.Dec) {
 	c.Ino, c.Size.Inodes, c.Size.Bytes = cluster.Ino(d.Uvarint()), d.Uvarint(), d.Uvarint()
+	if d.Len() == 0 {
+		return
+	}
+	c.Removed = cluster.Time(d.Uvarint())
+	for len(c.Files) == 0 || d.Len() > 0 && d.Err() == nil && len(c.Files) < MaxRemovedFiles {
+		c.Files = append(c.Files, RemovedFile{cluster.Ino(d.Uvarint()), d.Uvarint32()})
+	}
 }

@@ -10,6 +10,8 @@ const (
 	optionAside         option = 'h'
 	optionDated         option = 'a'
 	optionSharesBlobs   option = 'b'
+	optionDatesHolds    option = 'd'
+	optionMovesLinks    option = 'l'
 	optionOneOrder      option = 'o'
 	optionFreesQuota    option = 'q'
 	optionReplaced      option = 'r'

@@ -49,11 +49,13 @@ func (UndoRemoval) Kind() fsm.Kind { return KindUndoRemoval }
 
 // AppendTo appends the command's encoding to dst.
 func (c UndoRemoval) AppendTo(dst []byte) []byte {
-	return codec.AppendString(appendUvarints(dst, uint64(c.Ino), uint64(c.Dir)), c.Name)
+	dst = codec.AppendString(appendUvarints(dst, uint64(c.Ino), uint64(c.Dir)), c.Name)
+	return optionMovesLinks.appendIf(dst, c.MovesLinks)
 }
 
 func (c *UndoRemoval) decode(d *codec.Dec) {
 	c.Ino, c.Dir, c.Name = cluster.Ino(d.Uvarint()), cluster.Ino(d.Uvarint()), d.String(cluster.MaxName)
+	c.MovesLinks = optionMovesLinks.take(d)
 }
 
 // Kind returns KindFreeRemoval.
@@ -61,9 +63,11 @@ func (FreeRemoval) Kind() fsm.Kind { return KindFreeRemoval }
 
 // AppendTo appends the command's encoding to dst.
 func (c FreeRemoval) AppendTo(dst []byte) []byte {
-	return codec.AppendBool(appendUvarints(dst, uint64(c.Ino), uint64(c.Max)), c.Early)
+	dst = codec.AppendBool(appendUvarints(dst, uint64(c.Ino), uint64(c.Max)), c.Early)
+	return optionDatesHolds.appendIf(dst, c.DatesHolds)
 }
 
 func (c *FreeRemoval) decode(d *codec.Dec) {
 	c.Ino, c.Max, c.Early = cluster.Ino(d.Uvarint()), d.Uvarint32(), d.Bool()
+	c.DatesHolds = optionDatesHolds.take(d)
 }

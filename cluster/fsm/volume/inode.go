@@ -32,6 +32,8 @@ type inode struct {
 	copied     copyMark
 	discarded  bool         // a job has removed its last name, or moved that into a bin
 	arrived    cluster.Time // see arrival.go
+	trashed    trashMark
+	binnedAt   cluster.Time // when the bin was made from which the file has been freed, or 0
 
 	overQuota bool // the current command may exceed hard limits; not stored
 	pruning   bool // the current command deletes for an import, which a seal in SealRefreshing allows; not stored

@@ -19,15 +19,13 @@ const (
 	inodeHasArrival
 	inodeHasMetadata
 	inodeIsBinned
+	inodeIsTrashed
+	inodeWasBinned
 
 	knownInodeOptions = 1<<iota - 1
 )
 
 func appendInodeOptions(dst []byte, n *inode) []byte {
-	if n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 && !n.discarded && n.copied.State == 0 && n.arrived == 0 {
-		return dst
-	}
-	present := len(dst)
 	var high uint64 // the bits that do not fit in the varint's first byte
 	if n.arrived != 0 {
 		high |= inodeHasArrival
@@ -38,6 +36,16 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	if n.quota.binned != 0 {
 		high |= inodeIsBinned
 	}
+	if n.trashed.root != 0 {
+		high |= inodeIsTrashed
+	}
+	if n.binnedAt != 0 {
+		high |= inodeWasBinned
+	}
+	if high == 0 && n.Seal == 0 && n.quota == (quotaMark{}) && n.Reserved == 0 && n.imported == (importMark{}) && n.epoch == 0 && !n.discarded && n.copied.State == 0 {
+		return dst
+	}
+	present := len(dst)
 	dst = codec.AppendUvarint(dst, high)
 	if n.Seal != 0 {
 		dst[present] |= inodeHasSeal
@@ -74,6 +82,12 @@ func appendInodeOptions(dst []byte, n *inode) []byte {
 	}
 	if n.quota.binned != 0 {
 		dst = codec.AppendUvarint(dst, n.quota.binned)
+	}
+	if n.trashed.root != 0 {
+		dst = appendUvarints(dst, uint64(n.trashed.root), uint64(n.trashed.removed), uint64(n.trashed.names))
+	}
+	if n.binnedAt != 0 {
+		dst = codec.AppendUvarint(dst, uint64(n.binnedAt))
 	}
 	return dst
 }
@@ -114,5 +128,11 @@ func decodeInodeOptions(d *codec.Dec, n *inode) {
 	}
 	if present&inodeIsBinned != 0 {
 		n.quota.binned = d.Uvarint()
+	}
+	if present&inodeIsTrashed != 0 {
+		n.trashed = trashMark{cluster.Ino(d.Uvarint()), cluster.Time(d.Uvarint()), d.Uvarint32()}
+	}
+	if present&inodeWasBinned != 0 {
+		n.binnedAt = cluster.Time(d.Uvarint())
 	}
 }

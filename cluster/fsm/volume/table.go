@@ -162,7 +162,7 @@ func commandRows() [256]row {
 		KindChangeGuard:      {command(applyChangeGuard), exempt, noInodes, uncharged},
 		KindRestoreEntries:   {command(applyRestoreEntries), grows, unscoped, rootCharge},
 		KindKeepRestoreTimes: {command(applyKeepRestoreTimes), exempt, noInodes, uncharged},
-		KindSizeRemoval:      {command(applySizeRemoval), exempt, noInodes, uncharged},
+		KindSizeRemoval:      {command(applySizeRemoval), exempt, unscoped, uncharged},
 
 		KindCountMetadata: {command(applyCountMetadata), exempt, unscoped, uncharged},
 

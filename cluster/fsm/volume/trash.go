@@ -19,8 +19,11 @@ import (
 // snapshots, backups and mirrors carry removals without knowing of them.
 //
 // A removed directory is stale for clients (searchDir), so nothing enters or leaves a removed
-// tree. Its files stay usable through their handles until they are freed, and then like any
-// unlinked file. They stay in their quota trees until then, so an undo needs no free quota.
+// tree. A file does not know its directories, so SizeRemoval marks it, and front-ends then treat it like an
+// unlinked file (View.InTrash). Files stay in their quota trees until they are freed, so an undo needs no free quota.
+
+// FeatureTrashMarks covers SizeRemoval.Files, FreeRemoval.DatesHolds, and MovesLinks in UndoRemoval and RestoreEntries.
+var FeatureTrashMarks = fsm.Feature{Name: "marks on the files in the trash", Level: cluster.Level12}
 
 // These limits must not change: logs replay with them.
 const (
@@ -90,6 +93,8 @@ type UndoRemoval struct {
 	Ino  cluster.Ino
 	Dir  cluster.Ino
 	Name string
+	// MovesLinks lets the files that have several names follow the tree out of its quota tree, as in MoveTree.
+	MovesLinks bool
 }
 
 // FreeRemoval deletes up to Max names of a removed tree, and finally the removal. It does nothing
@@ -98,6 +103,8 @@ type FreeRemoval struct {
 	Ino   cluster.Ino
 	Max   uint32
 	Early bool
+	// DatesHolds frees the files of a bin as if they had been unlinked when the bin was made; see View.holds.
+	DatesHolds bool
 }
 
 // RemovalObstacle returns why RemoveTree cannot remove the inode top, and the directory that is
@@ -235,8 +242,11 @@ func applyUndoRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *UndoRemoval, dst []byte) (
 	e, _ := findDirent(tx, &rec, trash.Ino, removalName(c.Ino))
 	n := mustInode(tx, &e.Dirent)
 	n.raiseMoved(tx, r.Dir(), &dir)
-	errno := moveEntry(tx, &rec, &n, &trash, &e, &dir, c.Name)
+	errno, old := moveEntry(tx, &rec, &n, &trash, &e, &dir, c.Name), n.quota.tree
 	n.joinTree(tx, &dir)
+	if c.MovesLinks {
+		n.noteOrigin(tx, old)
+	}
 	r.forget(tx, &trash)
 	return dst, errno
 }
@@ -254,6 +264,9 @@ func applyFreeRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *FreeRemoval, dst []byte) (
 	}
 	rec, _ := loadRecord(tx)
 	w := freeWalk{Removal: &r, tx: tx, rec: &rec, left: int(min(c.Max, maxFreeStep))}
+	if c.DatesHolds && (View{Reader: tx}).IsBin(&r) {
+		w.binnedAt = r.Removed
+	}
 	errno := w.step()
 	if trash := openTrash(tx, &rec); w.done {
 		r.forget(tx, &trash)
@@ -273,6 +286,8 @@ type freeWalk struct {
 	rec  *record
 	left int // entries and directories that it may still visit
 	done bool
+
+	binnedAt cluster.Time // for the files that lose their last name, or 0
 }
 
 func (w *freeWalk) step() (errno cluster.Errno) {
@@ -323,6 +338,7 @@ func (w *freeWalk) empty(dir *inode) (errno cluster.Errno) {
 func (w *freeWalk) remove(dir *inode, name string, n *inode) cluster.Errno {
 	if w.Freed.Inodes++; n.Type == cluster.TypeRegular && n.Nlink == 1 {
 		w.Freed.Bytes += n.Used
+		n.binnedAt = w.binnedAt
 		if delegated(w.tx, n.Ino, 0) { // the delegation would keep the file alive
 			w.tx.Publish(EventRecall{Ino: n.Ino})
 		}

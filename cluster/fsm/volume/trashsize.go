@@ -10,6 +10,19 @@ import (
 type SizeRemoval struct {
 	Ino  cluster.Ino
 	Size Usage
+	// With Files, the command marks those for View.InTrash instead. The proposer has found all their
+	// names in the removal that was made at the time Removed.
+	Files   []RemovedFile
+	Removed cluster.Time
+}
+
+// MaxRemovedFiles bounds SizeRemoval.Files.
+const MaxRemovedFiles = 256
+
+// A RemovedFile is a regular file, and the number of its names.
+type RemovedFile struct {
+	Ino   cluster.Ino
+	Names uint32
 }
 
 // WithName returns u plus one name of an inode. A file's bytes are divided among its names, and a
@@ -25,9 +38,15 @@ func removalSizeKey(root cluster.Ino) []byte { return deletionKey(deletionSizes,
 
 func applySizeRemoval(tx *fsm.Tx, _ *fsm.Envelope, c *SizeRemoval, dst []byte) ([]byte, cluster.Errno) {
 	v := View{Reader: tx}
-	_, exists := v.Removal(c.Ino)
-	if _, known := v.RemovalSize(c.Ino); exists && !known {
+	r, exists := v.Removal(c.Ino)
+	if _, known := v.RemovalSize(c.Ino); exists && !known && len(c.Files) == 0 {
 		storeRemovalSize(tx, c.Ino, c.Size)
+	}
+	for _, f := range c.Files {
+		if n, ok := loadInode(tx, f.Ino); ok && exists && r.Removed == c.Removed {
+			n.trashed = trashMark{root: r.Ino, removed: r.Removed, names: f.Names}
+			putInode(tx, &n)
+		}
 	}
 	return dst, cluster.OK
 }

@@ -117,6 +117,28 @@ func (v View) Removed(a *cluster.Attr) bool {
 	return trash != 0 && (a.Ino == trash || a.Parent == trash || removedRoot(v.Reader, trash, a.Parent) != 0)
 }
 
+// A trashMark says that all names of a regular file were in one removal.
+type trashMark struct {
+	root    cluster.Ino
+	removed cluster.Time // tells the removal from a later one of the same root
+	names   uint32
+}
+
+// InTrash reports whether a is a regular file that is marked as having all its names in a removed tree. The mark
+// ends with its removal, so an undo needs no walk. It also ends when freeing begins, because the count of names
+// could then hide a new link.
+func (v View) InTrash(a *cluster.Attr) bool {
+	if a.Type != cluster.TypeRegular || fsm.DeriveFrom(v.Reader, prefixTrash, func() cluster.Ino { return trashIno(v.Reader) }) == 0 {
+		return false
+	}
+	n, _ := loadInode(v.Reader, a.Ino)
+	if n.trashed.root == 0 || n.trashed.names != n.Nlink {
+		return false
+	}
+	r, ok := v.Removal(n.trashed.root)
+	return ok && r.Removed == n.trashed.removed && r.Freed.Inodes == 0
+}
+
 // removedRoot returns the entry of the trash that is dir or one of its ancestors, or 0.
 func removedRoot(r fsm.Reader, trash, dir cluster.Ino) cluster.Ino {
 	for i := 0; i < maxAncestors && dir > cluster.RootIno; i++ {

@@ -43,7 +43,7 @@ func unlink(tx *fsm.Tx, a *cluster.Attr) cluster.Errno {
 		holders[i] = live[i].ID
 	}
 	// The last fenced writer stands for all of them, because its hold expires last.
-	if w, ok := tx.LastFenced(); ok && mayHaveOpen(&w, a, tx.Time()) {
+	if w, ok := tx.LastFenced(); ok && mayHaveOpen(&w, a, tx.Time()) && (View{Reader: tx}).holds(&w, a.Ino, tx.Time()) {
 		holders = append(holders, w.ID)
 	}
 	setHolders(tx, a.Ino, holders)
@@ -160,7 +160,7 @@ func applyReleaseUnlinked(tx *fsm.Tx, env *fsm.Envelope, c *ReleaseUnlinked, dst
 func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) bool {
 	kept := holders[:0:0]
 	for _, id := range holders {
-		if w, known := tx.Writer(id); known && !holdExpired(&w, tx.Time()) {
+		if w, known := tx.Writer(id); known && (View{Reader: tx}).holds(&w, ino, tx.Time()) {
 			kept = append(kept, id)
 		}
 	}
@@ -169,6 +169,17 @@ func refreshHolders(tx *fsm.Tx, ino cluster.Ino, holders []cluster.WriterID) boo
 	}
 	setHolders(tx, ino, kept)
 	return true
+}
+
+// holds reports whether a writer's hold of an unlinked inode lasts. A file that was freed from a bin is not
+// held for a writer that was fenced after the bin was made, just as if the file had been deleted at once. Otherwise
+// a crash would keep the space of the trash from the writers that need it.
+func (v View) holds(w *fsm.Writer, ino cluster.Ino, now cluster.Time) bool {
+	if expired := holdExpired(w, now); expired || !w.Fenced {
+		return !expired
+	}
+	n, _ := loadInode(v.Reader, ino)
+	return n.binnedAt == 0 || fencedAt(w) <= n.binnedAt
 }
 
 // holdExpired reports whether a writer holds unlinked files no longer.

@@ -166,12 +166,11 @@ func (v View) ReapableSince(now, clean cluster.Time) bool {
 	if _, _, stale := firstStale(v.Reader); stale || hasReady(v.Reader, loadReapCursor(v.Reader).ready) {
 		return true
 	}
-	expired := make(map[cluster.WriterID]bool)
+	writers := make(map[cluster.WriterID]*fsm.Writer)
 	look := clean == 0
 	fsm.LoadWriters(v.Reader, func(w fsm.Writer) bool {
-		gone := holdExpired(&w, now)
-		expired[w.ID] = gone
-		look = look || gone && !holdExpired(&w, clean-maxSkew)
+		writers[w.ID] = &w
+		look = look || holdExpired(&w, now) && !holdExpired(&w, clean-maxSkew)
 		return true
 	})
 	if !look {
@@ -179,9 +178,9 @@ func (v View) ReapableSince(now, clean cluster.Time) bool {
 	}
 	found := false
 	v.Unlinked(func(u Unlinked) bool {
-		for _, w := range u.Holders {
-			gone, known := expired[w]
-			found = found || gone || !known
+		for _, id := range u.Holders {
+			w, known := writers[id]
+			found = found || !known || !v.holds(w, u.Ino, now)
 		}
 		return !found
 	})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
@@ -30,18 +29,11 @@ const maxBins = volume.MaxRemovals * 8 / 10
 // machine holds the progress and refuses a removal that is not due, so two leaders at once are safe.
 func (cfg *Config) runTrash(ctx context.Context, v *member.Volume) {
 	wake := wait.NewSignal()
-	var yielded time.Time
 	defer wakeOn[volume.EventRemovals](v, wake)()
 	cfg.runOn(ctx, v, runner.Job{
 		Name: "freeing removed trees", Leads: v.Group.IsLeader, LeaderChanged: v.Group.Watch, Wake: wake, Every: schedulePoll, Immediate: true,
 		Step: func(ctx context.Context) (err error) {
-			for _, r := range cfg.binsToYield(v, yielded) {
-				if err = v.Commit(ctx, volume.FreeRemoval{Ino: r.Ino, Early: true}); err != nil {
-					break
-				}
-				yielded = time.Now()
-				cfg.Logger.Warn("gave up the undo of automatic deletions, because space is short", "path", "/"+v.Name()+r.Path)
-			}
+			err = cfg.yieldBins(ctx, v)
 			for _, r := range cfg.dueRemovals(v) {
 				if failure := cfg.freeRemoval(ctx, v, r); failure != nil {
 					err = fmt.Errorf("failed to free the removed %q: %w", "/"+v.Name()+r.Path, failure)
@@ -72,20 +64,20 @@ func (cfg *Config) dueRemovals(v *member.Volume) []volume.Removal {
 	return safety.Expired(v.View(), v.ConfirmedTime(), err != nil || settings.DeletionsPaused())
 }
 
-// binsToYield returns the bins to free before they are due. yielded is when that was last done.
-func (cfg *Config) binsToYield(v *member.Volume, yielded time.Time) []volume.Removal {
+// yieldBins begins to free bins before they are due, if a volume is short of space or of places in its trash.
+func (cfg *Config) yieldBins(ctx context.Context, v *member.Volume) error {
 	bins := slices.DeleteFunc(cfg.Data.YieldingBins(v), func(r volume.Removal) bool { return r.Freeing })
-	spaceHasReturned := time.Since(yielded) > cfg.FreeDelay+schedulePoll
-	demanded := cfg.Data.Returning.Demanded(v, bins)
-	switch {
-	case len(bins) == 0 || cfg.Data.MetadataFull(v.Info.ID):
-		return bins
-	case len(demanded) > 0:
-		return demanded
-	case len(bins) > maxBins:
-		return bins[:len(bins)-maxBins]
-	case spaceHasReturned && cfg.Data.Space.Scarce(v, bins):
-		return bins[:1]
+	if len(bins) == 0 {
+		return nil
+	}
+	if !cfg.Data.MetadataFull(v.Info.ID) {
+		cfg.Data.Returning.RelieveScarcity(ctx, v)
+		bins = bins[:max(0, len(bins)-maxBins)]
+	}
+	for _, r := range bins {
+		if err := cfg.Data.Yield(ctx, v, &r); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -106,8 +98,9 @@ func (cfg *Config) freeRemoval(ctx context.Context, v *member.Volume, r volume.R
 	if _, errno := v.View().RemovalObstacle(r.Ino, exported); errno == cluster.ECONFLICT {
 		return errors.New("it was exported during its removal: run `hawser export remove`, or `hawser rm undo`")
 	}
+	datesHolds := volume.FeatureTrashMarks.Check(cfg.Member.Level()) == nil
 	for range freeTurn {
-		if err := commitPaced(ctx, v, volume.FreeRemoval{Ino: r.Ino, Max: freeStep}); err != nil {
+		if err := commitPaced(ctx, v, volume.FreeRemoval{Ino: r.Ino, Max: freeStep, DatesHolds: datesHolds}); err != nil {
 			return err
 		}
 		if _, ok := v.View().Removal(r.Ino); !ok {

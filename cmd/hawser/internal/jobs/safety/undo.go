@@ -21,7 +21,8 @@ type Undo struct {
 	Volume Volume
 	Bin    cluster.Ino
 	// Protect marks the entries as restored, so that no lifecycle rule deletes them again.
-	Protect bool
+	Protect    bool
+	MovesLinks bool // as in volume.RestoreEntries
 
 	Restored uint64 // entries that are back
 	Blocked  uint64 // entries and directories that stay in the bin, because their names are taken or the volume refuses them
@@ -188,5 +189,5 @@ func (u *Undo) protect(ctx context.Context, from cluster.Ino, entries []volume.R
 }
 
 func (u *Undo) commit(ctx context.Context, from, to cluster.Ino, entries ...volume.RestoredEntry) error {
-	return u.Volume.Commit(ctx, volume.RestoreEntries{Bin: u.Bin, From: from, To: to, Entries: entries})
+	return u.Volume.Commit(ctx, volume.RestoreEntries{Bin: u.Bin, From: from, To: to, Entries: entries, MovesLinks: u.MovesLinks})
 }

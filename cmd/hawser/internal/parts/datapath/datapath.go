@@ -56,13 +56,14 @@ type Path struct {
 	sets   sync.Map // cluster.GroupID -> *adapter.SetCache
 	addrs  addrCache
 	peer   *peer.Endpoint
+	log    *slog.Logger
 	homes  atomic.Pointer[homeList]
 }
 
 // New returns the data path of a node.
 func New(cfg Config) *Path {
 	m, ep := cfg.Member, cfg.Peer
-	p := &Path{member: m, peer: ep, Client: blob.NewClient(blob.OverPeer(ep), cfg.Local), Locate: m.Addr}
+	p := &Path{member: m, peer: ep, log: cfg.Logger, Client: blob.NewClient(blob.OverPeer(ep), cfg.Local), Locate: m.Addr}
 	p.addrs.ask = m.Addr
 	p.Space.marks = cfg.Marks
 	p.Space.views = func() ([]member.StoreView, bool) { return m.StoreViews(cfg.LostAfter()) }

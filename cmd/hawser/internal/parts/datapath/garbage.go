@@ -40,14 +40,29 @@ type storeBytes map[cluster.StoreID]uint64
 
 func (b storeBytes) add(id cluster.StoreID, n uint64) { b[id] = min(b[id]+n, plenty) }
 
+func (b storeBytes) addAll(other storeBytes) {
+	for id, n := range other {
+		b.add(id, n)
+	}
+}
+
+// onAllMembers returns n bytes on each store of a volume, for data whose stores are unknown.
+func onAllMembers(view volume.View, n uint64) storeBytes {
+	b := storeBytes{}
+	for _, set := range view.SetGroups() {
+		for _, id := range set.Members {
+			b[id] = n
+		}
+	}
+	return b
+}
+
 // An estimate is the garbage of one volume.
 type estimate struct {
-	bytes   storeBytes
-	held    bool      // removed files may be kept for the clients of a failed node, or bins are being freed
-	freed   uint64    // names, of the bins that are being freed
-	bins    []binSize // that can yield, and that may hold the space that writers lack
-	at      time.Time
-	applied uint64
+	spaceReport        // without Stores
+	freed       uint64 // names, of the bins that are being freed
+	at          time.Time
+	applied     uint64
 
 	collected  uint64    // the result of Config.Collected
 	progressed time.Time // when collected was last seen to change
@@ -59,30 +74,38 @@ type queuedBlob struct {
 	id  cluster.BlobID
 }
 
-// estimateGarbage returns the garbage of the volumes that this node collects, and whether some of it may be held.
-func (r *Returning) estimateGarbage() (_ storeBytes, held bool) {
+// ledVolumes returns the volumes that this node collects.
+func (r *Returning) ledVolumes() (led []*member.Volume) {
+	for _, v := range r.path.member.Volumes() {
+		if v.Group.IsLeader() && !v.Held() {
+			led = append(led, v)
+		}
+	}
+	return led
+}
+
+// estimateGarbage returns a report without Stores.
+func (r *Returning) estimateGarbage() spaceReport {
+	weights := r.recentWeights()
 	ctx, cancel := context.WithTimeout(context.Background(), samplingTime)
 	defer cancel()
-	sum, estimates := storeBytes{}, map[cluster.VolumeID]estimate{}
-	for _, v := range r.path.member.Volumes() {
-		if !v.Group.IsLeader() || v.Held() {
-			continue
-		}
-		e := r.updateEstimate(ctx, v, r.estimates[v.Info.ID])
+	sum, estimates := spaceReport{Garbage: storeBytes{}, Coming: storeBytes{}}, map[cluster.VolumeID]estimate{}
+	for _, v := range r.ledVolumes() {
+		e := r.updateEstimate(ctx, v, r.estimates[v.Info.ID], weights)
 		estimates[v.Info.ID] = e
-		held = held || e.held
-		for id, n := range e.bytes {
-			sum.add(id, n)
-		}
+		sum.Held, sum.Offers = sum.Held || e.Held, append(sum.Offers, e.Offers...)
+		sum.Garbage.addAll(e.Garbage)
+		sum.Coming.addAll(e.Coming)
 		for _, id := range r.behind(v.Info.ID) {
-			sum.add(id, plenty)
+			sum.Garbage.add(id, plenty)
+			sum.Coming.add(id, plenty)
 		}
 	}
 	r.estimates = estimates
-	return sum, held
+	return sum
 }
 
-func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e estimate) estimate {
+func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e estimate, weights binWeights) estimate {
 	applied := v.Group.Applied()
 	if applied == e.applied && time.Since(e.at) < estimateAge {
 		return e
@@ -95,50 +118,55 @@ func (r *Returning) updateEstimate(ctx context.Context, v *member.Volume, e esti
 	if time.Since(e.progressed) > stuckAfter {
 		oldest = v.Now() - cluster.Time(r.waits.limit)
 	}
-	// Data moves from the files to the queues, so this order misses nothing.
+	// Data moves from the bins to the removed files, and from those to the queues, so this order misses nothing.
 	view := v.View()
-	bins := r.path.YieldingBins(v)
-	binned, freed := binnedBytes(view, bins)
-	e.bins = nil
-	if r.path.Space.mayRelieve(view) {
-		e.bins = binSizes(view, bins)
+	e.spaceReport = spaceReport{Garbage: storeBytes{}, Coming: storeBytes{}}
+	e.addBins(v.Info.ID, view, r.path.YieldingBins(v), weights)
+	scale := view.NewScale()
+	unreaped := unreapedBytes(ctx, view, scale)
+	e.Held = e.Held || unreaped > 0 && v.Now() < view.HoldEnds()
+	if unreaped == plenty || ctx.Err() != nil {
+		e.Coming.addAll(onAllMembers(view, unreaped))
 	}
-	unreaped := unreapedBytes(view)
-	e.held = unreaped > 0 && v.Now() < view.HoldEnds() || freed != e.freed
-	e.freed = freed
-	unplaced := binned + unreaped + unencodedBytes(view, oldest)
-	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
-	if !complete {
-		unplaced = plenty
+	if view.HasTruncated() {
+		unreaped = plenty
 	}
-	e.bytes = weigh(queued, func(b queuedBlob) uint64 { return r.storedSize(ctx, v.Info.ID, b) })
-	if unplaced == 0 {
-		return e
+	e.Garbage.addAll(onAllMembers(view, unreaped+unencodedBytes(view, oldest, scale)))
+	e.Coming.addAll(scale.Bytes)
+	queued := r.queuedBytes(ctx, v, oldest)
+	e.Garbage.addAll(queued)
+	if oldest != 0 { // bins would free nothing while the collector is stuck
+		queued = r.queuedBytes(ctx, v, 0)
 	}
-	members := map[cluster.StoreID]bool{}
-	for _, set := range view.SetGroups() {
-		for _, id := range set.Members {
-			members[id] = true
-		}
-	}
-	for id := range members {
-		e.bytes.add(id, unplaced)
-	}
+	e.Coming.addAll(queued)
 	return e
 }
 
-// binnedBytes returns the most data that some bins hold, and how many of their names have been freed.
-func binnedBytes(view volume.View, bins []volume.Removal) (n, freed uint64) {
-	for _, r := range bins {
-		size, _ := view.RemovalSize(r.Ino)
-		n, freed = min(n+size.Bytes, plenty), freed+r.Freed.Inodes
+// addBins adds a volume's bins. A bin that is yet to be weighed counts as coming, so that no newer one yields before it.
+func (e *estimate) addBins(id cluster.VolumeID, view volume.View, bins []volume.Removal, weights binWeights) {
+	var offered []volume.Removal
+	var freed uint64
+	for _, bin := range bins {
+		weight, weighed := weights[binID{id, bin.Ino}]
+		if !weighed {
+			size, _ := view.RemovalSize(bin.Ino)
+			weight = onAllMembers(view, size.Bytes)
+		}
+		e.Garbage.addAll(weight)
+		if weighed && !bin.Freeing {
+			offered = append(offered, bin)
+		} else {
+			e.Coming.addAll(weight)
+		}
+		freed += bin.Freed.Inodes
 	}
-	return n, freed
+	e.Offers, e.Held, e.freed = offersOf(id, offered, weights, len(e.Garbage)), freed != e.freed, freed
 }
 
 // unreapedBytes returns the most data that is about to enter the delete queues, or will when a hold ends.
-func unreapedBytes(view volume.View) (n uint64) {
-	if view.HasTruncated() || len(view.DeletingSnapshots()) > 0 {
+// Unless that is plenty, it also puts the data on a scale.
+func unreapedBytes(ctx context.Context, view volume.View, scale *volume.Scale) (n uint64) {
+	if len(view.DeletingSnapshots()) > 0 {
 		return plenty
 	}
 	seen := 0
@@ -146,6 +174,7 @@ func unreapedBytes(view volume.View) (n uint64) {
 		if u.Ready || !isOpen(view, u.Ino) {
 			a, _ := view.Inode(u.Ino)
 			n = min(n+a.Used, plenty)
+			scale.AddName(ctx, &a)
 		}
 		seen++
 		return seen < maxUnlinked
@@ -157,17 +186,29 @@ func unreapedBytes(view volume.View) (n uint64) {
 }
 
 // unencodedBytes returns the most data that encoding is about to put into the delete queues, which it does at
-// once on filling disks. It counts the blobs that have waited since the time oldest or later.
-func unencodedBytes(view volume.View, oldest cluster.Time) (n uint64) {
+// once on filling disks, and puts it on a scale. It counts the blobs that have waited since the time oldest or later.
+func unencodedBytes(view volume.View, oldest cluster.Time, scale *volume.Scale) (n uint64) {
 	seen := 0
 	view.ToCode(0, func(x volume.ToCode) bool {
 		if x.Since >= oldest {
 			n += cluster.MaxBlob
+			b, _ := view.Blob(x.Blob)
+			scale.AddBlob(&b, b.Len)
 		}
 		seen++
 		return seen < maxQueued
 	})
 	return n
+}
+
+// queuedBytes returns the data that has entered a volume's delete queues at the time oldest or later.
+func (r *Returning) queuedBytes(ctx context.Context, v *member.Volume, oldest cluster.Time) storeBytes {
+	view := v.View()
+	queued, complete := listQueued(view, view.SetsWithGarbage(), oldest)
+	if !complete {
+		return onAllMembers(view, plenty)
+	}
+	return weigh(queued, func(b queuedBlob) uint64 { return r.storedSize(ctx, v.Info.ID, b) })
 }
 
 // isOpen reports whether a removed file has a recorded open, or a client has renamed it aside.

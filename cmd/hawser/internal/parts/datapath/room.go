@@ -4,22 +4,23 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/registry"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/cluster/member"
+	"github.com/hawserfs/hawser/datastore/segment"
 )
+
+// A bin is freed before it is due only for a shortage that remains once all space that is on its way has
+// returned, and only if the shortage would not end without that bin. The space of a bin is on its way from the
+// moment at which it yields, so no further bin yields for the same shortage, however long the space takes.
 
 const (
 	// Space is scarce while clients can fill less than one part in scarceShare.
 	scarceShare = 20
-	// returnMargin is how much longer than Config.FreeDelay the space of a bin may take to reach a writer. With
-	// a client's pause of 15 s, it must stay below the limit of spaceWaits, so that a further demand comes in time.
-	returnMargin = 40 * time.Second
-	// maxReportedBins bounds a spaceReport. Beyond it, neighbouring bins are reported as one.
-	maxReportedBins = 1024
+	// maxOfferSizes bounds the product of a volume's offers and its stores. Beyond it, a rule's neighboring bins yield together.
+	maxOfferSizes = 16384
 )
 
 // MetadataFull implements vfs.Space.
@@ -40,125 +41,132 @@ func (p *Path) YieldingBins(v *member.Volume) []volume.Removal {
 	view := v.View()
 	_, mirror := view.Mirror()
 	settings, err := p.member.Registry()
-	kept := err != nil || settings.DeletionsPaused() || mirror || v.Record().State != registry.VolumeLive
-	if kept {
+	if err != nil || settings.DeletionsPaused() || mirror || v.Record().State != registry.VolumeLive {
 		return nil
 	}
 	return slices.DeleteFunc(view.Removals(), func(r volume.Removal) bool { return !view.IsBin(&r) })
 }
 
-// Scarce reports whether the space that clients can fill in one of a volume's classes is below a twentieth, and
-// less than some bins hold. Smaller bins are not worth their undo until a writer needs the space.
-func (s *Space) Scarce(v *member.Volume, bins []volume.Removal) bool {
-	binned, _ := binnedBytes(v.View(), bins)
-	return slices.ContainsFunc(v.View().OpenSets(), func(set volume.ReplicaSet) bool {
-		total, _, avail := s.Fit(v.Info.ID, cluster.Class{Copies: set.Copies, Code: set.Code, Disk: set.Disk})
-		return avail < min(total/scarceShare, binned)
-	})
+// Yield begins to free a bin before it is due.
+func (p *Path) Yield(ctx context.Context, v *member.Volume, bin *volume.Removal) error {
+	err := v.Commit(ctx, volume.FreeRemoval{Ino: bin.Ino, Early: true})
+	if err == nil {
+		p.log.Warn("gave up the undo of automatic deletions, because space is short", "path", "/"+v.Name()+bin.Path)
+	}
+	return err
 }
 
-// mayRelieve reports whether a volume may hold the space that writers lack.
-func (s *Space) mayRelieve(view volume.View) bool {
-	someFull := false
-	groups := view.SetGroups()
-	for id, facts := range s.summary().stores {
-		if facts.Full && slices.ContainsFunc(groups, func(g volume.SetGroup) bool { return slices.Contains(g.Members, id) }) {
-			return true
+// An offer describes bins of one volume that can yield.
+type offer struct {
+	Volume  cluster.VolumeID `json:"volume"`
+	Bins    []cluster.Ino    `json:"bins"`
+	Removed cluster.Time     `json:"removed"` // of the newest
+	Bytes   storeBytes       `json:"bytes"`   // that they would return
+}
+
+// offersOf describes weighed bins, which are ordered by age and are on a number of stores.
+func offersOf(id cluster.VolumeID, bins []volume.Removal, weights binWeights, stores int) (offers []offer) {
+	slices.SortStableFunc(bins, func(a, b volume.Removal) int { return cmp.Compare(a.Path, b.Path) })
+	for chunk := range slices.Chunk(bins, len(bins)*max(stores, 64)/maxOfferSizes+1) {
+		o := offer{Volume: id, Bytes: storeBytes{}}
+		for _, bin := range chunk {
+			o.Bins, o.Removed = append(o.Bins, bin.Ino), max(o.Removed, bin.Removed)
+			o.Bytes.addAll(weights[binID{id, bin.Ino}])
 		}
-		someFull = someFull || facts.Full
+		offers = append(offers, o)
 	}
-	return !someFull // a reservation can lack space on any disk
+	return offers
 }
 
-// A binSize is the age of a bin, and the most data that it holds.
-type binSize struct {
-	Removed cluster.Time `json:"removed"`
-	Bytes   uint64       `json:"bytes"`
+// A demand names the bins that are to yield, by volume.
+type demand map[cluster.VolumeID][]cluster.Ino
+
+// A shortage is a lack of space for one class.
+type shortage struct {
+	volume cluster.VolumeID
+	class  cluster.Class
+	ends   func(forecast) bool
+	// ample is the available space at which the bins should leave the class, as far as they can. Without it, a
+	// writer would wait for Config.FreeDelay after each segment.
+	ample uint64
 }
 
-func sortBins(bins []binSize) {
-	slices.SortFunc(bins, func(a, b binSize) int { return cmp.Compare(a.Removed, b.Removed) })
-}
-
-// binSizes describes the bins that are not being freed yet.
-func binSizes(view volume.View, bins []volume.Removal) (sizes []binSize) {
-	for _, r := range bins {
-		if size, _ := view.RemovalSize(r.Ino); !r.Freeing {
-			sizes = append(sizes, binSize{r.Removed, size.Bytes})
-		}
+// choose returns the bins that must yield to end a shortage. It spares each bin without which the
+// shortage ends, and begins with the newest. rooms includes the space that is on its way.
+func (r *Returning) choose(s shortage, rooms map[cluster.StoreID]segment.Room, offers []offer) demand {
+	freed := storeBytes{}
+	after := func(id cluster.StoreID) segment.Usage {
+		return segment.Usage{Capacity: rooms[id].Capacity, Free: rooms[id].FreeAfter(freed[id])}
 	}
-	return sizes
-}
-
-// usefulBins returns the bins of the last estimates, for a spaceReport.
-func (r *Returning) usefulBins() (merged []binSize) {
-	var all []binSize
-	for _, e := range r.estimates {
-		all = append(all, e.bins...)
-	}
-	sortBins(all)
-	for chunk := range slices.Chunk(all, len(all)/maxReportedBins+1) {
-		var sum binSize
-		for _, b := range chunk {
-			sum = binSize{b.Removed, sum.Bytes + b.Bytes}
-		}
-		merged = append(merged, sum)
-	}
-	return merged
-}
-
-// A demand asks all volumes to free the bins up to a time, which together hold about Bytes.
-type demand struct {
-	Until cluster.Time `json:"until"`
-	Bytes uint64       `json:"bytes"`
-}
-
-// demandLife is how long a demand holds, and no other is made.
-func (r *Returning) demandLife() time.Duration { return r.freeDelay + returnMargin }
-
-// demandBins demands the oldest bins of the cluster that hold what a writer lacks and a margin, and reports whether it
-// has done so. Bins can free less than they hold, for example because of snapshots, so a demand that follows another at once is twice as large.
-func (r *Returning) demandBins(lack, margin uint64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	age := time.Since(r.demanded)
-	if age < r.demandLife() || len(r.bins) == 0 {
-		return false
-	}
-	d := demand{Bytes: lack + max(margin, r.segment)}
-	if age < r.demandLife()+returnMargin {
-		d.Bytes = max(d.Bytes, min(2*r.demand.Bytes, plenty))
-	}
-	for i, sum := 0, uint64(0); i < len(r.bins) && sum < d.Bytes; i++ {
-		d.Until, sum = r.bins[i].Removed, sum+r.bins[i].Bytes
-	}
-	r.adopt(d)
-	r.unsent = true
-	return true
-}
-
-// adopt makes d hold on this node. Writers wait anew for further bins, so that none gets ENOSPC while
-// the trash can yield. The caller holds mu.
-func (r *Returning) adopt(d demand) {
-	if time.Since(r.demanded) < r.demandLife() && d.Until <= r.demand.Until {
-		return
-	}
-	if d.Until != r.demand.Until {
-		r.waits.restart()
-	}
-	r.demand, r.demanded = d, time.Now()
-}
-
-// Demanded returns the first of a volume's bins, which are ordered by age, as far as a writer on any node waits for their space.
-func (r *Returning) Demanded(v *member.Volume, bins []volume.Removal) []volume.Removal {
-	r.mu.Lock()
-	until, holds := r.demand.Until, time.Since(r.demanded) < r.demandLife()
-	r.mu.Unlock()
-	if !holds || !r.path.Space.mayRelieve(v.View()) {
+	if s.ends(after) {
 		return nil
 	}
-	if i := slices.IndexFunc(bins, func(b volume.Removal) bool { return b.Removed > until }); i >= 0 {
-		return bins[:i]
+	for _, o := range offers {
+		freed.addAll(o.Bytes)
 	}
-	return bins
+	if !s.ends(after) {
+		return nil
+	}
+	d, ample := demand{}, min(s.ample, r.available(after, s.volume, s.class))
+	for _, o := range slices.Backward(offers) {
+		for id, n := range o.Bytes {
+			freed[id] -= n
+		}
+		if !s.ends(after) || r.available(after, s.volume, s.class) < ample {
+			freed.addAll(o.Bytes)
+			d[o.Volume] = append(d[o.Volume], o.Bins...)
+		}
+	}
+	return d
+}
+
+// relieve demands the bins of the cluster that must yield to end a shortage, by the last surveys. It
+// does nothing while another call runs, because a shortage that remains is found again.
+func (r *Returning) relieve(ctx context.Context, s shortage) {
+	if !r.relieving.TryLock() {
+		return
+	}
+	defer r.relieving.Unlock()
+	if offers := r.offers.Load(); offers != nil {
+		if d := r.choose(s, r.expectedRooms(), *offers); len(d) > 0 {
+			r.unsent.Store(&d)
+			_, _ = r.surveys.next(ctx) // it runs even if ctx ends
+		}
+	}
+}
+
+// RelieveScarcity lets bins yield if the space that clients can fill in one of a volume's classes is
+// below a twentieth, so that writers need not wait later.
+func (r *Returning) RelieveScarcity(ctx context.Context, v *member.Volume) {
+	judged := map[cluster.Class]bool{}
+	for _, set := range v.View().OpenSets() {
+		class := cluster.Class{Copies: set.Copies, Code: set.Code, Disk: set.Disk}
+		total, _, avail := r.path.Space.Fit(v.Info.ID, class)
+		if judged[class] || avail >= total/scarceShare {
+			continue
+		}
+		judged[class] = true
+		if r.takeSurveyTurn() {
+			_, _ = r.surveys.next(ctx) // without it, the earlier surveys decide
+		}
+		ends := func(f forecast) bool { return r.available(f, v.Info.ID, class) >= total/scarceShare }
+		r.relieve(ctx, shortage{volume: v.Info.ID, class: class, ends: ends})
+	}
+}
+
+// obey lets the demanded bins yield in the volumes that this node leads. A bin that fails to is demanded again.
+// Writers wait anew, so that none gets ENOSPC while the trash can yield.
+func (r *Returning) obey(ctx context.Context, d demand) {
+	for id, demanded := range d {
+		r.waits.restart()
+		v, err := r.path.member.Volume(id)
+		if err != nil || !v.Group.IsLeader() {
+			continue
+		}
+		for _, bin := range r.path.YieldingBins(v) {
+			if !bin.Freeing && slices.Contains(demanded, bin.Ino) && r.path.Yield(ctx, v, &bin) != nil {
+				break
+			}
+		}
+	}
 }

@@ -25,6 +25,9 @@ import (
 // maxKeepRemoved equals the limit of volumes.keep_removed.
 const maxKeepRemoved = 365 * 24 * time.Hour
 
+// maxStaleWait bounds the wait of a removal for its files to become stale, and stalePoll is its step.
+const maxStaleWait, stalePoll = 30 * time.Second, 20 * time.Millisecond
+
 // trashService moves and removes whole trees, and lists, restores and frees the removed ones.
 type trashService struct {
 	member *member.Node
@@ -77,6 +80,9 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	if err := commitAt(ctx, v, path.Dir(name), c.Dir, c); err != nil {
 		return api.Removal{}, explainRemoval(v, &c, busy, nil, err)
 	}
+	if volume.FeatureTrashMarks.Check(svc.member.Level()) == nil {
+		awaitStale(ctx, v, c.Ino)
+	}
 	r, ok := v.View().Removal(c.Ino)
 	if !ok { // it is freed already
 		r = volume.Removal{Ino: c.Ino, Path: c.Path, Removed: now, Freeing: true}
@@ -84,6 +90,20 @@ func (svc *trashService) remove(ctx context.Context, name string, keep time.Dura
 	removal := describeRemoval(v, &r)
 	removal.EndedSeals = unsealed
 	return removal, nil
+}
+
+// awaitStale waits until the files of a removal are marked or freed, so that no client can open one by a name that
+// it has cached. The leader's jobs do that, and go on if the wait ends first.
+func awaitStale(ctx context.Context, v *member.Volume, root cluster.Ino) {
+	ctx, cancel := context.WithTimeout(ctx, maxStaleWait)
+	defer cancel()
+	for {
+		_, exists := v.View().Removal(root)
+		_, marked := v.View().RemovalSize(root)
+		if !exists || marked || !wait.Sleep(ctx, stalePoll) {
+			return
+		}
+	}
 }
 
 // endUserSeals unseals what users have sealed in the tree of a removal, waits until that is writable, and
@@ -292,11 +312,12 @@ func (svc *trashService) UndoRemoval(ctx context.Context, req api.RemovalRequest
 			return api.Removal{}, err
 		}
 	}
+	movesLinks := volume.FeatureTrashMarks.Check(svc.member.Level()) == nil
 	if v.View().IsBin(&r) {
-		return undoDeletions(ctx, v, &r, from, to)
+		return undoDeletions(ctx, v, &r, from, to, movesLinks)
 	}
 	r.Path = to
-	c := volume.UndoRemoval{Ino: r.Ino, Dir: v.View().DirAt(path.Dir(r.Path)), Name: path.Base(r.Path)}
+	c := volume.UndoRemoval{Ino: r.Ino, Dir: v.View().DirAt(path.Dir(r.Path)), Name: path.Base(r.Path), MovesLinks: movesLinks}
 	name := "/" + v.Name() + r.Path
 	if req.To == nil && c.Dir != 0 && c.Dir != r.Dir() { // the tree may rely on the permissions of its directory
 		return api.Removal{}, cluster.ECONFLICT.Errorf("%q is not the directory from which the tree was removed: check who can enter it, and give the path with --to", path.Dir(name))

@@ -24,11 +24,12 @@ func pathInBin(v volume.View, r *volume.Removal, name string) (below string, ok 
 }
 
 // undoDeletions restores what a bin has at the path from, at the path to. Both are within the volume.
-func undoDeletions(ctx context.Context, v *member.Volume, r *volume.Removal, from, to string) (api.Removal, error) {
+func undoDeletions(ctx context.Context, v *member.Volume, r *volume.Removal, from, to string, movesLinks bool) (api.Removal, error) {
 	view, root := v.View(), "/"+v.Name()
 	below, _ := pathInBin(view, r, from)
 	result := describeRemoval(v, r)
 	u := lifecycle.NewUndo(v, r)
+	u.MovesLinks = movesLinks
 	var err error
 	top := r.Path
 	switch {

@@ -32,6 +32,14 @@ func onSmallDisks(t *testing.T, name string, collectEvery time.Duration, play fu
 	scenario(t, name, testtier.Seed(t), withSmallDisks(collectEvery, play))
 }
 
+// onTinyDisks is onSmallDisks with a small capacity too, of which a twentieth is less than any bin.
+func onTinyDisks(t *testing.T, name string, collectEvery time.Duration, play func(c *testCluster, inB, inC filler)) {
+	scenario(t, name, testtier.Seed(t), func(c *testCluster) {
+		c.storeSize = new(uint64(24 * smallSegment))
+		withSmallDisks(collectEvery, play)(c)
+	})
+}
+
 func withSmallDisks(collectEvery time.Duration, play func(c *testCluster, inB, inC filler)) func(*testCluster) {
 	return func(c *testCluster) {
 		c.collect.Garbage, c.collect.Soon = collectEvery, collectEvery
@@ -266,34 +274,111 @@ func TestTrashYieldsToWriters(t *testing.T) {
 	}
 }
 
+// purge lets a rule delete a file of a pool's volume into a bin of its own.
+func (c *testCluster) purge(pool, name string) {
+	before := c.removalsIn(pool)
+	rule := api.LifecycleRule{Path: "/in-" + pool, Match: name, PurgeAfter: time.Second, Confirmed: true}
+	c.must(errOf(c.inPool(pool)[0].node.Backend().SetLifecycleRule(c.ctx(), rule)))
+	c.await(func() string {
+		if c.removalsIn(pool) == before {
+			return "the rule has deleted nothing"
+		}
+		return ""
+	})
+}
+
+func (c *testCluster) removalsIn(pool string) (n int) {
+	c.retry("listing the removals", func() error {
+		list, err := c.inPool(pool)[0].node.Backend().Removals(c.ctx(), "/in-"+pool)
+		n = len(list)
+		return err
+	})
+	return n
+}
+
+// put writes a file of some parts, and closes it.
+func (k filler) put(name string, parts int) {
+	f := k.create(name)
+	for n := range parts {
+		k.c.wantResult("a write", k.c.outlastDelays(k.write(f, n, proto.FileSync)), nil)
+	}
+	k.c.must(f.Close(k.c.ctx()))
+}
+
+// TestTrashThatMakesNoRoom fills the disks beside a bin whose data would stay if it were freed. A
+// write must get ENOSPC, and the bin must be kept.
+func TestTrashThatMakesNoRoom(t *testing.T) {
+	for name, keep := range map[string]func(c *testCluster, k filler){
+		"snapshot": func(c *testCluster, _ filler) {
+			c.must(errOf(c.inPool("b")[0].node.Backend().CreateSnapshot(c.ctx(), api.SnapshotRequest{Volume: "in-b", Name: "s"})))
+		},
+		"link": func(c *testCluster, k filler) {
+			old, err := k.nfs.Walk(c.ctx(), "/in-b/old")
+			c.must(err)
+			c.must(errOf(k.nfs.Link(c.ctx(), old, k.root, "other")))
+		},
+	} {
+		onSmallDisks(t, name, time.Second, func(c *testCluster, inB, inC filler) {
+			inB.put("old", 20)
+			keep(c, inB)
+			c.purge("b", "old")
+			inC.fill("new")
+			time.Sleep(30 * time.Second)
+			if c.removalsIn("b") != 1 {
+				c.fail("the bin was freed")
+			}
+		})
+	}
+}
+
+// TestTrashAwaitsSlowSpace has a bin yield whose space does not return, because its collector is stuck. No
+// further bin may yield for the same write.
+func TestTrashAwaitsSlowSpace(t *testing.T) {
+	onTinyDisks(t, "stuck", time.Hour, func(c *testCluster, inB, inC filler) {
+		for _, name := range []string{"old1", "old2"} {
+			inB.put(name, 15)
+			c.purge("b", name)
+		}
+		f := inC.create("next")
+		for n, began := 0, time.Now(); time.Since(began) < 3*time.Minute; time.Sleep(2 * time.Second) {
+			if inC.write(f, n, proto.FileSync)() == nil {
+				n++
+			}
+		}
+		if n := c.removalsIn("b"); n != 1 {
+			c.fail("%d bins are left, want 1", n)
+		}
+	})
+}
+
+// TestTrashYieldsAfterACrash crashes a node that may have had the files of two bins open. A write must get the
+// space of the older bin long before volume.HoldTime is over, and the newer bin must be kept.
+func TestTrashYieldsAfterACrash(t *testing.T) {
+	onTinyDisks(t, "crash", time.Second, func(c *testCluster, inB, inC filler) {
+		for _, name := range []string{"old1", "old2"} {
+			inB.put(name, 15)
+			c.purge("b", name)
+		}
+		crashed := c.inPool("b")[0]
+		crashed.kill()
+		crashed.start()
+		time.Sleep(10 * time.Second) // only a volume's leader offers its bins
+		began := time.Now()
+		inC.put("next", 18)
+		if n, took := c.removalsIn("b"), time.Since(began); n != 1 || took > 2*time.Minute {
+			c.fail("after a write of %v, %d bins are left, want 1", took, n)
+		}
+	})
+}
+
 // TestTrashYieldsOldestFirst fills the trash of two pools' volumes in turns. Each reservation
 // that lacks a little space must get it from the oldest deletion alone.
 func TestTrashYieldsOldestFirst(t *testing.T) {
-	play := withSmallDisks(time.Second, func(c *testCluster, inB, inC filler) {
-		kept := func() (n [2]int) {
-			for i, pool := range []string{"b", "c"} {
-				list, err := c.inPool(pool)[0].node.Backend().Removals(c.ctx(), "/in-"+pool)
-				c.must(err)
-				n[i] = len(list)
-			}
-			return n
-		}
+	onTinyDisks(t, "reservations", time.Second, func(c *testCluster, inB, inC filler) {
 		for i, pool := range []string{"c", "b", "c"} {
 			name := fmt.Sprint("old", i)
-			old := map[string]filler{"b": inB, "c": inC}[pool]
-			f := old.create(name)
-			for n := range 11 {
-				c.must(old.write(f, n, proto.FileSync)())
-			}
-			c.must(f.Close(c.ctx()))
-			rule := api.LifecycleRule{Path: "/in-" + pool, Match: name, PurgeAfter: time.Second, Confirmed: true}
-			c.must(errOf(c.inPool(pool)[0].node.Backend().SetLifecycleRule(c.ctx(), rule)))
-			c.await(func() string {
-				if n := kept(); n[0]+n[1] != i+1 {
-					return fmt.Sprintf("the volumes have %v removals", n)
-				}
-				return ""
-			})
+			map[string]filler{"b": inB, "c": inC}[pool].put(name, 11)
+			c.purge(pool, name)
 		}
 		next := inB.create("next")
 		for i, want := range [][2]int{{1, 1}, {0, 1}} {
@@ -303,13 +388,9 @@ func TestTrashYieldsOldestFirst(t *testing.T) {
 			reserve := func() error { return next.Allocate(c.ctx(), uint64(i)<<30, size) }
 			c.wantResult("the reservation", c.outlastDelays(reserve), nil)
 			time.Sleep(2 * time.Minute)
-			if got := kept(); got != want {
+			if got := ([2]int{c.removalsIn("b"), c.removalsIn("c")}); got != want {
 				c.fail("after a reservation of %d bytes, the volumes have %v removals, want %v", size, got, want)
 			}
 		}
-	})
-	scenario(t, "reservations", testtier.Seed(t), func(c *testCluster) {
-		c.storeSize = new(uint64(24 * smallSegment)) // the margin of a demand is a share of the capacity
-		play(c)
 	})
 }

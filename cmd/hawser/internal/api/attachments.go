@@ -45,14 +45,14 @@ type ClaimPage struct {
 }
 
 func (s *claimScope) Attach(ctx context.Context, req AttachRequest) error {
-	if err := s.checkExport(Export{Path: req.Path, Clients: []string{req.Rule()}}); err != nil {
+	if err := s.checkExport(Export{FilePath: NewFilePath(req.Path), Clients: []string{req.Rule()}}); err != nil {
 		return err
 	}
 	return s.server.Attach(ctx, req)
 }
 
 func (s *claimScope) Detach(ctx context.Context, req DetachRequest) error {
-	if err := s.checkExport(Export{Path: req.Path}); err != nil {
+	if err := s.checkExport(Export{FilePath: NewFilePath(req.Path)}); err != nil {
 		return err
 	}
 	return s.server.Detach(ctx, req)

@@ -183,7 +183,7 @@ func (s *claimScope) Class(ctx context.Context, name string) (Class, error) {
 }
 
 func (s *claimScope) SetClass(ctx context.Context, c Class) (Class, error) {
-	if err := s.checkPath(c.Path, atClaim, inClaim); err != nil {
+	if err := s.checkPath(c.Exact(), atClaim, inClaim); err != nil {
 		return Class{}, err
 	}
 	return s.setClass(ctx, c)
@@ -193,7 +193,7 @@ func (s *claimScope) checkQuota(req QuotaRequest) error {
 	if req.Kind != "" && req.Kind != QuotaTree {
 		return s.refuse("may use only tree quotas")
 	}
-	return s.checkPath(req.Path, atClaim)
+	return s.checkPath(req.Exact(), atClaim)
 }
 
 func (s *claimScope) Quota(ctx context.Context, req QuotaRequest) (Quota, error) {
@@ -218,10 +218,10 @@ func (s *claimScope) Export(ctx context.Context, name string) (*Export, error) {
 }
 
 func (s *claimScope) checkExport(e Export) error {
-	if err := s.checkPath(e.Path, inClaim); err != nil {
+	if err := s.checkPath(e.Exact(), inClaim); err != nil {
 		return err
 	}
-	if path.Base(e.Path) != ClaimData {
+	if path.Base(e.Exact()) != ClaimData {
 		return s.refuse("may export only the directory %s of a claim", ClaimData)
 	}
 	for _, rule := range e.Clients {
@@ -273,7 +273,7 @@ func withoutUsage(s Snapshot) Snapshot {
 }
 
 func (s *claimScope) CreateSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error) {
-	if err := s.checkSnapshot(req.Volume, req.Name); err != nil {
+	if err := s.checkSnapshot(req.Exact(), req.Name); err != nil {
 		return Snapshot{}, err
 	}
 	snapshot, err := s.server.CreateSnapshot(ctx, req)
@@ -281,7 +281,7 @@ func (s *claimScope) CreateSnapshot(ctx context.Context, req SnapshotRequest) (S
 }
 
 func (s *claimScope) DeleteSnapshot(ctx context.Context, req SnapshotRequest) (Snapshot, error) {
-	if err := s.checkSnapshot(req.Volume, req.Name); err != nil {
+	if err := s.checkSnapshot(req.Exact(), req.Name); err != nil {
 		return Snapshot{}, err
 	}
 	snapshot, err := s.server.DeleteSnapshot(ctx, req)

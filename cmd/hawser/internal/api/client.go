@@ -86,7 +86,7 @@ func (c *Client) call(ctx context.Context, r *Route, args []reflect.Value, resul
 	case r.event != nil:
 		return r.readStream(ctx, d, args[len(args)-1], result)
 	case result != nil:
-		return decode(d, result)
+		return d.Decode(result)
 	}
 	return nil
 }

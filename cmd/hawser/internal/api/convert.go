@@ -37,7 +37,7 @@ func (c *Conversion) Running() bool { return c.State == "running" }
 
 // A ConversionRequest names a conversion by its directory.
 type ConversionRequest struct {
-	Path string `json:"path"`
+	FilePath
 }
 
 // Recoding counts the data of a volume that a node has recoded since it started.

@@ -233,7 +233,7 @@ type Endpoints struct {
 
 	// Quotas. SetQuota does not wait for existing files to be counted. Quota and RemoveQuota
 	// fail with ENOENT if there is no such quota. Quotas lists those at and below a path.
-	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi tree" query:"path=Path kind=Kind id=ID" on:"path"`
+	Quota       func(context.Context, QuotaRequest) (Quota, error)        `route:"GET /v1/quota" role:"read-only csi tree" query:"path=FilePath kind=Kind id=ID" on:"path"`
 	SetQuota    func(context.Context, QuotaRequest) (Quota, error)        `route:"PUT /v1/quota" role:"admin csi tree" on:"Path"`
 	RemoveQuota func(context.Context, QuotaRequest) error                 `route:"POST /v1/quota/remove" role:"admin tree" on:"covered:Path"`
 	Quotas      func(ctx context.Context, path string) ([]Quota, error)   `route:"GET /v1/quotas" role:"read-only tree" query:"path" on:"path pools partial"`

@@ -1,8 +1,6 @@
 package api
 
 import (
-	"bytes"
-	"encoding/json"
 	"iter"
 	"net/netip"
 
@@ -11,7 +9,7 @@ import (
 
 // An Export is a path and its rules.
 type Export struct {
-	Path    string   `json:"path"`
+	FilePath
 	Clients []string `json:"clients"`           // CLIENT(OPTIONS)
 	Line    int      `json:"line,omitempty"`    // in a request: its line in a file, for errors
 	Problem string   `json:"problem,omitempty"` // in a list
@@ -21,25 +19,6 @@ type Export struct {
 
 // ExportMoved is the Problem of an export whose path no longer leads to its directory.
 const ExportMoved = "the exported directory was moved or deleted: set or remove this export"
-
-func (e *Export) extend() (extended, *string) {
-	type fields Export
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(e)}, &e.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (e Export) MarshalJSON() ([]byte, error) { return marshalPath(&e) }
-
-// UnmarshalJSON restores the path. It rejects unknown fields, because a removal with a
-// misspelled "clients" would remove them all.
-func (e *Export) UnmarshalJSON(b []byte) error {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	return decode(d, e)
-}
 
 // An ExportAction is a kind of change to the exports.
 type ExportAction string

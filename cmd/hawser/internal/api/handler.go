@@ -101,7 +101,7 @@ func (r *Route) readArgs(w http.ResponseWriter, req *http.Request) ([]reflect.Va
 	}
 	d := json.NewDecoder(http.MaxBytesReader(w, req.Body, maxRequest))
 	d.DisallowUnknownFields()
-	if err := decode(d, args[0].Addr().Interface()); err != nil {
+	if err := d.Decode(args[0].Addr().Interface()); err != nil {
 		return nil, cluster.EINVAL.Errorf("malformed request: %w", err)
 	}
 	return args, nil

@@ -35,7 +35,7 @@ const (
 
 // A QuotaRequest selects a quota. In SetQuota, a nil limit stays as it is, and 0 removes it.
 type QuotaRequest struct {
-	Path      string    `json:"path"`           // for a user or group, the path of the volume
+	FilePath            // for a user or group, the path of the volume
 	Kind      QuotaKind `json:"kind,omitempty"` // default: QuotaTree
 	ID        uint32    `json:"id,omitempty"`   // of the user or group
 	Size      *uint64   `json:"size,omitempty"`
@@ -79,17 +79,6 @@ type DiskUsage struct {
 	// OmitsJunctions is set only by a command in a mount, whose result lacks the volumes in the tree's junctions.
 	OmitsJunctions bool `json:"omits_junctions,omitempty"`
 }
-
-func (r *QuotaRequest) extend() (extended, *string) {
-	type fields QuotaRequest
-	return &struct {
-		*fields
-		exactPath
-	}{fields: (*fields)(r)}, &r.Path
-}
-
-// MarshalJSON adds "path_base64" if the path is not UTF-8.
-func (r QuotaRequest) MarshalJSON() ([]byte, error) { return marshalPath(&r) }
 
 // MaxQuotaNesting bounds the quota trees around a file, because each write updates them all.
 const MaxQuotaNesting = 32

@@ -114,7 +114,7 @@ func (r *Route) queryValues(args []reflect.Value) func(yield func(string, reflec
 	}
 }
 
-// encodeQuery formats strings and times as text, lists as repeated parameters, and all
+// encodeQuery formats strings, paths and times as text, lists as repeated parameters, and all
 // other values as JSON.
 func (r *Route) encodeQuery(args []reflect.Value) (string, error) {
 	q := url.Values{}
@@ -128,8 +128,8 @@ func (r *Route) encodeQuery(args []reflect.Value) (string, error) {
 				q.Add(name, v.Index(i).String())
 			}
 			continue
-		case v.Kind() == reflect.String:
-			encoded = []byte(v.String())
+		case holdsPath(v.Type()):
+			encoded = []byte(pathIn(v))
 		case isText:
 			encoded, err = text.MarshalText()
 		default:
@@ -158,8 +158,8 @@ func (r *Route) decodeQuery(q url.Values, args []reflect.Value) error {
 			for _, s := range values {
 				v.Set(reflect.Append(v, reflect.ValueOf(s).Convert(v.Type().Elem())))
 			}
-		case v.Kind() == reflect.String:
-			v.SetString(values[0])
+		case holdsPath(v.Type()):
+			setPath(v, values[0])
 		case isText:
 			err = text.UnmarshalText([]byte(values[0]))
 		default:

@@ -77,7 +77,7 @@ func TestQueryParameters(t *testing.T) {
 		"/v1/top?sort=": monitor.TopQuery{Sort: monitor.ByLoad, Limit: DefaultTopLimit},
 		"/v1/events":    eventlog.Query{Limit: DefaultEventLimit},
 		"/v1/events?kind=a&kind=b&limit=3&since=2026-01-02T03:04:05Z": events,
-		"/v1/quota?path=/a%FF&kind=user&id=7":                         QuotaRequest{Path: "/a\xff", Kind: QuotaUser, ID: 7},
+		"/v1/quota?path=/a%FF&kind=user&id=7":                         QuotaRequest{FilePath: NewFilePath("/a\xff"), Kind: QuotaUser, ID: 7},
 		"/v1/backups/expired?location=x&keep=2&keep_within_ns=5":      backup.Retention{Keep: 2, Within: 5},
 		"/v1/quota?id=-1": nil,
 	} {

@@ -33,11 +33,14 @@ type place struct {
 	covered       bool
 }
 
-var filePathType = reflect.TypeFor[FilePath]()
+var (
+	filePathType   = reflect.TypeFor[FilePath]()
+	volumePathType = reflect.TypeFor[VolumePath]()
+)
 
 // holdsPath reports whether pathIn and setPath accept a value of type t.
 func holdsPath(t reflect.Type) bool {
-	return t.Kind() == reflect.String || t == filePathType || t == reflect.PointerTo(filePathType)
+	return t.Kind() == reflect.String || t == filePathType || t == reflect.PointerTo(filePathType) || t == volumePathType
 }
 
 // parseRule parses the "on" tag of r, whose other fields are set.
@@ -100,7 +103,7 @@ func (r *Route) parsePlace(word string) (p place, _ error) {
 		}
 		p.field, t = append(p.field, f.Index...), f.Type
 	}
-	// The field Path of a FilePath does not have the bytes of a path that is not UTF-8.
+	// The text field of a FilePath or VolumePath does not have the bytes of a path that is not UTF-8.
 	if n := len(p.field) - 1; n >= 0 {
 		owner := r.params[p.arg]
 		if n > 0 {
@@ -123,10 +126,12 @@ func (p place) in(args []reflect.Value) reflect.Value {
 	return args[p.arg].FieldByIndex(p.field)
 }
 
-// pathIn returns the text of a string, FilePath or *FilePath.
+// pathIn returns the text of a string, FilePath, *FilePath or VolumePath.
 func pathIn(v reflect.Value) string {
 	switch p := v.Interface().(type) {
 	case FilePath:
+		return p.Exact()
+	case VolumePath:
 		return p.Exact()
 	case *FilePath:
 		if p == nil {
@@ -139,10 +144,12 @@ func pathIn(v reflect.Value) string {
 
 // setPath is the inverse of pathIn. It does not write through a pointer, which the caller may still use.
 func setPath(v reflect.Value, name string) {
-	switch p := NewFilePath(name); v.Kind() {
-	case reflect.String:
+	switch p := NewFilePath(name); {
+	case v.Kind() == reflect.String:
 		v.SetString(name)
-	case reflect.Pointer:
+	case v.Type() == volumePathType:
+		v.Set(reflect.ValueOf(NewVolumePath(name)))
+	case v.Kind() == reflect.Pointer:
 		v.Set(reflect.ValueOf(&p))
 	default:
 		v.Set(reflect.ValueOf(p))

@@ -127,7 +127,7 @@ func TestCalls(t *testing.T) {
 		call  func() (any, error)
 		want  string
 	}{
-		{"init {Name:c Class:{Path: Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}} Secure:false}", func() (any, error) {
+		{"init {Name:c Class:{FilePath:{Path: exactPath:{PathBytes:}} Consistency:relaxed Copies:2 Code: Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}} Secure:false}", func() (any, error) {
 			return nil, c.Init(ctx, InitRequest{Name: "c", Class: Class{Consistency: "relaxed", Copies: 2}})
 		}, "<nil>"},
 		{"join {Address:a:1 Token:}", func() (any, error) { return nil, c.Join(ctx, JoinRequest{Address: "a:1"}) }, "<nil>"},
@@ -141,16 +141,16 @@ func TestCalls(t *testing.T) {
 			"undelete {Volume:2 Now:false As:w}", func() (any, error) { return c.UndeleteVolume(ctx, VolumeRequest{Volume: "2", As: "w"}) },
 			"{Name:w ID:0 Consistency: Copies:0 MinCopies:0 Files:0 Bytes:0 State:live Pool: Until:<nil> Warning:}",
 		},
-		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{Path:/main/a b&c Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}"},
+		{"class /main/a b&c", func() (any, error) { return c.Class(ctx, "/main/a b&c") }, "{FilePath:{Path:/main/a b&c exactPath:{PathBytes:}} Consistency:strict Copies:3 Code: Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:false Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}"},
 		{
-			"set class {Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
+			"set class {FilePath:{Path:/main exactPath:{PathBytes:}} Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
 			func() (any, error) {
 				return c.SetClass(ctx, Class{Path: "/main", Copies: 1, Code: "4+2", Convert: true})
 			},
-			"{Path:/main Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
+			"{FilePath:{Path:/main exactPath:{PathBytes:}} Consistency: Copies:1 Code:4+2 Disk: Unit: MinCopies:<nil> ReadAhead: OldVersions: Convert:true Conversion:0 Warning: Tier:{Remote: RemoteAfter:}}",
 		},
 		{"conversions", func() (any, error) { return c.Conversions(ctx) }, "[]"},
-		{"cancel conversion {Path:/main}", func() (any, error) { return nil, c.CancelConversion(ctx, ConversionRequest{Path: "/main"}) }, "<nil>"},
+		{"cancel conversion {FilePath:{Path:/main exactPath:{PathBytes:}}}", func() (any, error) { return nil, c.CancelConversion(ctx, ConversionRequest{Path: "/main"}) }, "<nil>"},
 		{"addresses", func() (any, error) {
 			list, err := c.Addresses(ctx)
 			return list[0].Address, err

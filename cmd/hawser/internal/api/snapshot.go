@@ -8,8 +8,8 @@ import (
 
 // A SnapshotRequest names a snapshot.
 type SnapshotRequest struct {
-	Volume string `json:"volume"`
-	Name   string `json:"name"`
+	VolumePath
+	Name string `json:"name"`
 }
 
 // A Snapshot describes a snapshot. Bytes and Files are the volume's usage at its creation.
@@ -46,7 +46,7 @@ type SnapshotSchedule = period.Counts
 
 // A ScheduleRequest changes the counts that are not nil.
 type ScheduleRequest struct {
-	Volume string `json:"volume"`
+	VolumePath
 	period.Change
 	// Junctions says whether the volumes in the junctions keep at least as many snapshots. They do, unless a request has said no.
 	Junctions *bool `json:"junctions,omitempty"`
@@ -60,26 +60,6 @@ type ScheduleRequest struct {
 // grace period of an earlier change alone.
 func (r *ScheduleRequest) SkipsGrace() bool {
 	return r.Confirmed && r.Change != (period.Change{})
-}
-
-// A FilePath carries a path in any encoding through JSON. Make it with NewFilePath and read it
-// with Exact, because Path is only for display.
-type FilePath struct {
-	Path string `json:"path"`
-	exactPath
-}
-
-// NewFilePath wraps a path.
-func NewFilePath(path string) FilePath {
-	p := FilePath{Path: path}
-	p.save(&p.Path)
-	return p
-}
-
-// Exact returns the path's original bytes.
-func (p FilePath) Exact() string {
-	p.restore(&p.Path)
-	return p.Path
 }
 
 // A SnapshotDiff lists the paths that differ between two states of a tree.

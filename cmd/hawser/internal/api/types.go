@@ -50,7 +50,7 @@ type DrainRequest struct {
 
 // A Class is a directory's storage policy. In a request, empty fields keep their values.
 type Class struct {
-	Path        string `json:"path"`
+	FilePath
 	Consistency string `json:"consistency,omitempty"` // strict or relaxed
 	Copies      uint8  `json:"copies,omitempty"`      // 1 to 3
 	Code        string `json:"ec,omitempty"`          // none, or K+M

@@ -26,8 +26,8 @@ type access struct {
 func newAccess(junctions junctionMap, list []api.Export) *access {
 	a := &access{junctions, map[string][]exports.Rule{}, map[string]bool{}, map[string]bool{}}
 	for _, e := range list {
-		dir := junctions.resolve(e.Path)
-		entry, _ := exports.ParseEntry(e.Path, e.Clients) // the file or the server has checked it
+		dir := junctions.resolve(e.Exact())
+		entry, _ := exports.ParseEntry(e.Exact(), e.Clients) // the file or the server has checked it
 		a.rules[dir], a.exported[volumeOf(dir)] = exports.InOrder(entry.Rules), true
 	}
 	return a

@@ -49,7 +49,7 @@ func (p *planner) leaveClaim(ctx context.Context, dir string) error {
 	if claim == "" {
 		return nil
 	}
-	switch _, err := p.client.Quota(ctx, api.QuotaRequest{Path: claim}); {
+	switch _, err := p.client.Quota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(claim)}); {
 	case errors.Is(err, cluster.ENOENT):
 		return nil
 	case err != nil:

@@ -32,7 +32,7 @@ func planClass(ctx context.Context, p *planner, e *entry) error {
 	if !slices.ContainsFunc(withClassKeys(), e.has) {
 		return nil
 	}
-	req := overlayClass(e, api.Class{Path: e.path})
+	req := overlayClass(e, api.Class{FilePath: api.NewFilePath(e.path)})
 	if err := p.declare(e, "the class of", display(e.path)); err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func dumpClasses(ctx context.Context, d *dumper) (list []record, _ error) {
 			if err != nil {
 				return nil, err
 			}
-			d.use(c.Path)
-			list = append(list, append(record{text("path", c.Path)}, classRecord(c)...))
+			d.use(c.Exact())
+			list = append(list, append(record{text("path", c.Exact())}, classRecord(c)...))
 		}
 	}
 	return list, nil

@@ -39,7 +39,7 @@ func planExports(ctx context.Context, p *planner, list *yaml.Node) {
 			if err := exports.RefuseNewRanges(e.Rules, api.ExportRules(old)); err != nil {
 				p.fail(e.Line, err)
 			}
-			next = append(next, api.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line})
+			next = append(next, api.Export{FilePath: api.NewFilePath(e.Path), Clients: exports.Texts(e.Rules), Line: e.Line})
 		}
 		// The shortest inode numbers give a lower bound, without a lookup of every directory.
 		if err := checkExportsSize(next, registry.Export{}); err != nil {
@@ -48,12 +48,12 @@ func planExports(ctx context.Context, p *planner, list *yaml.Node) {
 		changes := diffExports(old, next)
 		for _, e := range next {
 			// Replacing the table would export whichever directory now has the path.
-			if o, _ := findExport(old, e.Path); o.Problem == "" {
-				p.step(ctx, e.Line, func(ctx context.Context) error { return p.needDirectory(ctx, p.junctions.resolve(e.Path)) })
+			if o, _ := findExport(old, e.Exact()); o.Problem == "" {
+				p.step(ctx, e.Line, func(ctx context.Context) error { return p.needDirectory(ctx, p.junctions.resolve(e.Exact())) })
 			} else if len(changes) > 0 {
-				p.fail(e.Line, fmt.Errorf("export %s: %s", display(e.Path), o.Problem))
+				p.fail(e.Line, fmt.Errorf("export %s: %s", display(e.Exact()), o.Problem))
 			} else {
-				p.notice("export %s: %s", display(e.Path), o.Problem)
+				p.notice("export %s: %s", display(e.Exact()), o.Problem)
 			}
 		}
 		if len(changes) == 0 {
@@ -77,7 +77,7 @@ func declaredExports(ctx context.Context, list func(context.Context) ([]api.Expo
 }
 
 func findExport(list []api.Export, path string) (api.Export, bool) {
-	if i := slices.IndexFunc(list, func(e api.Export) bool { return e.Path == path }); i >= 0 {
+	if i := slices.IndexFunc(list, func(e api.Export) bool { return e.Exact() == path }); i >= 0 {
 		return list[i], true
 	}
 	return api.Export{}, false
@@ -91,15 +91,15 @@ func diffExports(old, next []api.Export) (changes []*Change) {
 		})
 	}
 	for _, e := range next {
-		if o, ok := findExport(old, e.Path); !ok {
-			add(Create, e.Path, nil, e.Clients)
+		if o, ok := findExport(old, e.Exact()); !ok {
+			add(Create, e.Exact(), nil, e.Clients)
 		} else if !slices.Equal(o.Clients, e.Clients) {
-			add(Update, e.Path, o.Clients, e.Clients)
+			add(Update, e.Exact(), o.Clients, e.Clients)
 		}
 	}
 	for _, o := range old {
-		if _, ok := findExport(next, o.Path); !ok {
-			add(Remove, o.Path, o.Clients, nil)
+		if _, ok := findExport(next, o.Exact()); !ok {
+			add(Remove, o.Exact(), o.Clients, nil)
 		}
 	}
 	return changes
@@ -118,7 +118,7 @@ func omitsRule(path string, from, to []string) bool {
 
 // checkExports has the server check the table, which it can only if all directories and junctions exist.
 func checkExports(ctx context.Context, p *planner, next []api.Export) error {
-	if len(p.errs) == 0 && !p.addsJunctions && !slices.ContainsFunc(next, func(e api.Export) bool { return p.creates(p.junctions.resolve(e.Path)) }) {
+	if len(p.errs) == 0 && !p.addsJunctions && !slices.ContainsFunc(next, func(e api.Export) bool { return p.creates(p.junctions.resolve(e.Exact())) }) {
 		return sendExports(ctx, p, api.ExportRequest{Action: api.ExportApply, Exports: next, Inherit: p.inherit, DryRun: true})
 	}
 	return checkExportsSize(next, registry.Export{Ino: math.MaxUint64, Gen: math.MaxUint32})
@@ -128,7 +128,7 @@ func checkExports(ctx context.Context, p *planner, next []api.Export) error {
 func checkExportsSize(next []api.Export, model registry.Export) error {
 	var table registry.SetExports
 	for _, e := range next {
-		model.Path, model.Rules = e.Path, e.Clients
+		model.Path, model.Rules = e.Exact(), e.Clients
 		table.Exports = append(table.Exports, model)
 	}
 	if len(table.AppendTo(nil)) > registry.MaxExportBytes {
@@ -143,7 +143,7 @@ func replaceExports(ctx context.Context, p *planner, old, next []api.Export) err
 		return err
 	}
 	if !slices.EqualFunc(old, now, func(a, b api.Export) bool {
-		return a.Path == b.Path && a.Problem == b.Problem && slices.Equal(a.Clients, b.Clients)
+		return a.Exact() == b.Exact() && a.Problem == b.Problem && slices.Equal(a.Clients, b.Clients)
 	}) {
 		return errors.New("the exports have changed since the diff was shown")
 	}
@@ -170,14 +170,14 @@ func dumpExports(ctx context.Context, d *dumper) (list []record, _ error) {
 		}
 		switch {
 		case e.Problem == "":
-			d.use(e.Path)
+			d.use(e.Exact())
 		case d.forBackup && e.Problem == api.ExportMoved: // a restore would export whichever directory has the path
-			d.omissions = append(d.omissions, fmt.Sprintf("the export of %s is omitted, because its directory had been moved or deleted", display(e.Path)))
+			d.omissions = append(d.omissions, fmt.Sprintf("the export of %s is omitted, because its directory had been moved or deleted", display(e.Exact())))
 			continue
 		case d.forBackup:
-			return nil, fmt.Errorf("export %s: %s", display(e.Path), e.Problem)
+			return nil, fmt.Errorf("export %s: %s", display(e.Exact()), e.Problem)
 		}
-		list = append(list, record{text("path", e.Path), {"clients", clients}})
+		list = append(list, record{text("path", e.Exact()), {"clients", clients}})
 	}
 	return list, err
 }

@@ -42,7 +42,7 @@ func planQuotas(ctx context.Context, p *planner, list *yaml.Node) {
 		if _, set := current.byName[name]; set && q.Kind == api.QuotaTree && p.isClaim(q.Exact()) {
 			return p.skipClaim(q.Exact())
 		}
-		req := api.QuotaRequest{Path: q.Exact(), Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
+		req := api.QuotaRequest{FilePath: q.FilePath, Kind: q.Kind, ID: q.ID, Size: &q.Size, Files: &q.Files, SoftSize: &q.SoftSize, SoftFiles: &q.SoftFiles}
 		c := Change{Action: Create, Kind: "quota", Name: name, To: limitText(q), path: q.Exact()}
 		if q.Kind.IsDefault() {
 			req.Grace, c.path = &q.Grace, afterPaths // so that it never limits those whom the file exempts

@@ -109,7 +109,7 @@ func (r *Restorer) ConvertClasses(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%v: %w", e, err)
 		}
-		class := overlayClass(newEntry(e.node, withClassKeys("path")), api.Class{Path: e.path(), Convert: true})
+		class := overlayClass(newEntry(e.node, withClassKeys("path")), api.Class{FilePath: api.NewFilePath(e.path()), Convert: true})
 		present.Consistency, present.ReadAhead, present.OldVersions = class.Consistency, class.ReadAhead, class.OldVersions // every backup has these
 		_, changes := DiffClasses(present, class)
 		switch {

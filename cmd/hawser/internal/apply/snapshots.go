@@ -45,7 +45,7 @@ func planSchedules(ctx context.Context, p *planner, list *yaml.Node) {
 		if err = cmp.Or(err, e.err); err != nil || old.Schedule == next && !chooses {
 			return err
 		}
-		req := api.ScheduleRequest{Volume: name, Change: next.Since(old.Schedule)}
+		req := api.ScheduleRequest{VolumePath: api.NewVolumePath(name), Change: next.Since(old.Schedule)}
 		if chooses {
 			req.Junctions = &junctions
 		}

@@ -77,7 +77,7 @@ func classSet() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if class == (api.Class{Path: c.args[0]}) {
+		if class == (api.Class{FilePath: api.NewFilePath(c.args[0])}) {
 			return errors.New("nothing to set: pass consistency=strict|relaxed, copies=1|2|3, min_copies=default|1|2|3, ec=none|K+M, disk=any|ssd|hdd, remote=none|NAME, unit=none|1MiB|...|16MiB or readahead=adaptive|none|1MiB|...|64MiB; or --convert, to apply the current class to existing files")
 		}
 		if class, err = c.SetClass(ctx, class); err != nil {
@@ -110,7 +110,7 @@ func where(disk, unit string) (s string) {
 }
 
 func writeClass(w io.Writer, c api.Class) {
-	fmt.Fprintf(w, "%s: consistency=%s copies=%d", bytename.Path(c.Path), c.Consistency, c.Copies)
+	fmt.Fprintf(w, "%s: consistency=%s copies=%d", bytename.Path(c.Exact()), c.Consistency, c.Copies)
 	if c.MinCopies != nil {
 		fmt.Fprint(w, listing.MinCopies(" ", *c.MinCopies))
 	}

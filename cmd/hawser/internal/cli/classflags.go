@@ -80,7 +80,7 @@ func newVolumeFlags(cmd *cobra.Command) func(words []string) (api.Class, error) 
 
 // parseClass reads "consistency=relaxed copies=2 ec=4+2".
 func parseClass(path string, words []string) (api.Class, error) {
-	class := api.Class{Path: path}
+	class := api.Class{FilePath: api.NewFilePath(path)}
 	for _, w := range words {
 		key, value, ok := strings.Cut(strings.ToLower(w), "=")
 		switch {

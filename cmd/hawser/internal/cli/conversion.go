@@ -26,7 +26,7 @@ func classConversions() *cobra.Command {
 func classCancel() *cobra.Command {
 	cmd := &cobra.Command{Use: "cancel PATH", Short: "Cancel the conversion of PATH; converted files stay converted", Args: cobra.ExactArgs(1)}
 	return action(cmd, shortTimeout, func(ctx context.Context, c *call) error {
-		return c.CancelConversion(ctx, api.ConversionRequest{Path: c.args[0]})
+		return c.CancelConversion(ctx, api.ConversionRequest{FilePath: api.NewFilePath(c.args[0])})
 	})
 }
 
@@ -60,10 +60,10 @@ func conversionOf(ctx context.Context, c *api.Client, class api.Class) (api.Conv
 	ctx, cancel := context.WithTimeout(ctx, shortTimeout)
 	defer cancel()
 	var missing error
-	resolved := withoutJunctions(ctx, c, class.Path)
+	resolved := withoutJunctions(ctx, c, class.Exact())
 	list, err := c.Conversions(allowPartial(ctx, &missing))
 	i := slices.IndexFunc(list, func(x api.Conversion) bool {
-		return x.ID == class.Conversion && (x.Exact() == class.Path || x.Exact() == resolved)
+		return x.ID == class.Conversion && (x.Exact() == class.Exact() || x.Exact() == resolved)
 	})
 	if err != nil || i < 0 {
 		return api.Conversion{}, false, cmp.Or(err, missing)

@@ -248,7 +248,7 @@ func (d *devCluster) admitUser(ctx context.Context) error {
 		return err
 	}
 	// This comes last, so that the next run completes an interrupted one.
-	export := api.Export{Path: "/", Clients: []string{devRule}}
+	export := api.Export{FilePath: api.NewFilePath("/"), Clients: []string{devRule}}
 	_, err = c.ChangeExports(ctx, api.ExportRequest{Action: api.ExportSet, Exports: []api.Export{export}})
 	return err
 }

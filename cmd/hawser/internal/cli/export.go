@@ -84,7 +84,7 @@ func exportCommand() *cobra.Command {
 }
 
 func exportArgs(args []string) (api.ExportRequest, error) {
-	return api.ExportRequest{Exports: []api.Export{{Path: args[0], Clients: args[1:]}}}, nil
+	return api.ExportRequest{Exports: []api.Export{{FilePath: api.NewFilePath(args[0]), Clients: args[1:]}}}, nil
 }
 
 func exportInherit() *cobra.Command {
@@ -132,7 +132,7 @@ func readExports(name string, r io.Reader) ([]api.Export, error) {
 	}
 	list := make([]api.Export, len(entries))
 	for i, e := range entries {
-		list[i] = api.Export{Path: e.Path, Clients: exports.Texts(e.Rules), Line: e.Line}
+		list[i] = api.Export{FilePath: api.NewFilePath(e.Path), Clients: exports.Texts(e.Rules), Line: e.Line}
 	}
 	return list, nil
 }
@@ -154,7 +154,7 @@ func exportChange(action api.ExportAction, input func(args []string) (api.Export
 }
 
 func exportLine(e api.Export) string {
-	return exports.QuotePath(e.Path) + " " + strings.Join(e.Clients, " ")
+	return exports.QuotePath(e.Exact()) + " " + strings.Join(e.Clients, " ")
 }
 
 func writeExportChange(w io.Writer, c api.ExportChange) {

@@ -106,7 +106,7 @@ func exposureLosses(exposures []api.Exposure) (losses []string) {
 
 // scheduleLosses describes the snapshots that a change of schedule deletes.
 func scheduleLosses(ctx context.Context, c *api.Client, req api.ScheduleRequest) []string {
-	list, err := c.Snapshots(ctx, req.Volume)
+	list, err := c.Snapshots(ctx, req.Exact())
 	if err != nil || len(list) != 1 {
 		return nil
 	}
@@ -159,18 +159,18 @@ func retentionLosses(ctx context.Context, c *api.Client, req api.CreateBackupReq
 
 // classLosses describes how a change of class, and its conversion, reduce redundancy.
 func classLosses(ctx context.Context, c *api.Client, req api.Class) (losses []string) {
-	old, err := c.Class(ctx, req.Path)
+	old, err := c.Class(ctx, req.Exact())
 	if err != nil {
 		return nil
 	}
 	next := api.Class{Copies: cmp.Or(req.Copies, old.Copies), MinCopies: cmp.Or(req.MinCopies, old.MinCopies), Code: cmp.Or(req.Code, old.Code)}
 	for _, risk := range apply.RedundancyRisks(old, next) {
-		losses = append(losses, fmt.Sprintf("in %s, %s", bytename.Path(req.Path), risk))
+		losses = append(losses, fmt.Sprintf("in %s, %s", bytename.Path(req.Exact()), risk))
 	}
 	if !req.Convert {
 		return losses
 	}
-	dir := path.Clean("/" + req.Path)
+	dir := path.Clean("/" + req.Exact())
 	roots, err := c.ClassRoots(ctx, dir)
 	if err != nil {
 		losses = append(losses, fmt.Sprintf("the conversion may reduce the redundancy of subdirectories, whose classes are unknown: %v", err))
@@ -178,7 +178,7 @@ func classLosses(ctx context.Context, c *api.Client, req api.Class) (losses []st
 	var weakened []string
 	check := func(from api.Class) {
 		if apply.LessRedundant(from, next) {
-			weakened = append(weakened, fmt.Sprintf("%s (copies=%d ec=%s)", bytename.Path(from.Path), from.Copies, from.Code))
+			weakened = append(weakened, fmt.Sprintf("%s (copies=%d ec=%s)", bytename.Path(from.Exact()), from.Copies, from.Code))
 		}
 	}
 	check(old)

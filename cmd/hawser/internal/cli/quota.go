@@ -122,7 +122,7 @@ func quotaRemove() *cobra.Command {
 		})
 	}, func(w io.Writer, removed perQuota[api.QuotaRequest]) {
 		for _, r := range removed {
-			fmt.Fprintf(w, "removed the %s quota of %s\n", listing.QuotaName(r.Kind, r.ID), bytename.Path(r.Path))
+			fmt.Fprintf(w, "removed the %s quota of %s\n", listing.QuotaName(r.Kind, r.ID), bytename.Path(r.Exact()))
 		}
 	})
 }

@@ -86,7 +86,7 @@ func noteLeftOut(c *call, template api.Quota) {
 func leftOutNotice(c *call, quota apply.EachChild) string {
 	var template api.Quota
 	err := c.bounded(func(ctx context.Context) (err error) {
-		template, err = c.Quota(ctx, api.QuotaRequest{Path: quota.Path, Kind: api.QuotaEachChild})
+		template, err = c.Quota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(quota.Path), Kind: api.QuotaEachChild})
 		return err
 	})
 	var found children
@@ -148,7 +148,7 @@ func coverChildren(c *call, template api.Quota) error {
 
 // coverChild gives a directory the limits of a template. It fails with EEXIST if the directory has a quota by now.
 func coverChild(ctx context.Context, c *api.Client, dir string, template api.Quota) error {
-	req := api.QuotaRequest{Path: dir, Kind: api.QuotaTree}
+	req := api.QuotaRequest{FilePath: api.NewFilePath(dir), Kind: api.QuotaTree}
 	_, err := c.Quota(ctx, req)
 	if err == nil {
 		return cluster.EEXIST

@@ -36,7 +36,7 @@ func quotaSelector(cmd *cobra.Command) *quotaFlags {
 // at returns a request for each selected quota of a path.
 func (f *quotaFlags) at(path string) (requests []api.QuotaRequest) {
 	req := f.QuotaRequest
-	req.Path = path
+	req.FilePath = api.NewFilePath(path)
 	switch {
 	case f.eachChild:
 		req.Kind = api.QuotaEachChild

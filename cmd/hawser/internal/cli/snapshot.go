@@ -32,7 +32,7 @@ func snapshotCreate() *cobra.Command {
 		Long:    "Take a snapshot of a volume, and of those in its junctions. It contains every write that was acknowledged.\nClients read it at .snapshot/NAME in any directory.",
 		Example: "  hawser snapshot create /main monday",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
-		return c.CreateSnapshot(ctx, api.SnapshotRequest{Volume: c.args[0], Name: c.args[1]})
+		return c.CreateSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(c.args[0]), Name: c.args[1]})
 	}, func(w io.Writer, x api.Snapshot) { fmt.Fprintf(w, "created snapshot %q\n", x.Name) })
 	return reportTree(cmd, alsoInner+"; each has its own snapshot, and they are not atomic", spansJunctions, snapshotTree, func(w io.Writer, path string, x tree.SnapshotChange) {
 		if x.Unchanged {
@@ -61,7 +61,7 @@ func snapshotDelete() *cobra.Command {
 		Use: "delete VOLUME NAME", Short: "Delete a snapshot permanently", Args: cobra.ExactArgs(2),
 		Example: "  hawser snapshot delete /main monday",
 	}, shortTimeout, func(ctx context.Context, c *call) (api.Snapshot, error) {
-		return c.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: c.args[0], Name: c.args[1]})
+		return c.DeleteSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(c.args[0]), Name: c.args[1]})
 	}, func(w io.Writer, x api.Snapshot) {
 		fmt.Fprintf(w, "deleted snapshot %q; its space is freed in the background (see `hawser snapshot list`)\n", x.Name)
 	})
@@ -166,7 +166,7 @@ func snapshotSchedule() *cobra.Command {
 	var confirmed bool
 	request := func(args []string) api.ScheduleRequest {
 		return api.ScheduleRequest{
-			Volume: args[0], Change: counts(), Confirmed: confirmed,
+			VolumePath: api.NewVolumePath(args[0]), Change: counts(), Confirmed: confirmed,
 			Junctions: ifChanged(cmd, junctionsFlagName, includesJunctions(cmd)),
 		}
 	}

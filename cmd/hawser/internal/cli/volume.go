@@ -89,7 +89,7 @@ func createVolume(ctx context.Context, c *api.Client, name, pool string, class a
 	if err != nil {
 		return v, err
 	}
-	class.Path = "/" + name
+	class.FilePath = api.NewFilePath("/" + name)
 	set, err := c.SetClass(ctx, class)
 	if err != nil {
 		return v, fmt.Errorf("volume %s was created, but its class is incomplete (%w): run `hawser class set`", name, err)

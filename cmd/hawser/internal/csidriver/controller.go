@@ -107,12 +107,12 @@ func (c *Controller) ControllerExpandVolume(ctx context.Context, req *csi.Contro
 		return nil, err
 	}
 	defer unlock()
-	q, err := c.server.Quota(ctx, api.QuotaRequest{Path: x.dir()})
+	q, err := c.server.Quota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(x.dir())})
 	if ignoreMissing(err) != nil {
 		return nil, err
 	}
 	if q.Size != 0 && q.Size < size {
-		if _, err := c.server.SetQuota(ctx, api.QuotaRequest{Path: x.dir(), Size: &size}); err != nil {
+		if _, err := c.server.SetQuota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(x.dir()), Size: &size}); err != nil {
 			return nil, err
 		}
 	}

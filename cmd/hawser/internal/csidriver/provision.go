@@ -144,7 +144,7 @@ func (p *provision) mkdir(ctx context.Context, dir string, permissions api.Permi
 
 // checkSize compares the request with a claim that already exists.
 func (p *provision) checkSize(ctx context.Context) error {
-	q, err := p.server.Quota(ctx, api.QuotaRequest{Path: p.claim.dir()})
+	q, err := p.server.Quota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(p.claim.dir())})
 	if ignoreMissing(err) != nil {
 		return err
 	}
@@ -157,13 +157,13 @@ func (p *provision) checkSize(ctx context.Context) error {
 // build sets the class and the quota, and then creates the data directory.
 func (p *provision) build(ctx context.Context) error {
 	if class := p.class; p.hasClass() {
-		class.Path = p.claim.dir()
+		class.FilePath = api.NewFilePath(p.claim.dir())
 		if _, err := p.server.SetClass(ctx, class); err != nil {
 			return err
 		}
 	}
 	// A soft limit from an each-child quota could exceed the size.
-	quota := api.QuotaRequest{Path: p.claim.dir(), Size: &p.size, SoftSize: new(uint64), Files: p.files}
+	quota := api.QuotaRequest{FilePath: api.NewFilePath(p.claim.dir()), Size: &p.size, SoftSize: new(uint64), Files: p.files}
 	if _, err := p.server.SetQuota(ctx, quota); err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (p *provision) finishCopy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		class.Path, class.Tier = p.claim.data(), api.Tier{}
+		class.FilePath, class.Tier = api.NewFilePath(p.claim.data()), api.Tier{}
 		classes[i] = class
 	}
 	// Equal classes do not prove that an earlier call got as far as starting the conversion.

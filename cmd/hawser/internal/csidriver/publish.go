@@ -102,7 +102,7 @@ func (c *Controller) ControllerUnpublishVolume(ctx context.Context, req *csi.Con
 	case err != nil: // the driver has not exported it
 		return reply, nil
 	case req.NodeId == "":
-		_, err := c.server.ChangeExports(ctx, api.ExportRequest{Action: api.ExportRemove, Exports: []api.Export{{Path: x.data()}}})
+		_, err := c.server.ChangeExports(ctx, api.ExportRequest{Action: api.ExportRemove, Exports: []api.Export{{FilePath: api.NewFilePath(x.data())}}})
 		return reply, ignoreMissing(err)
 	}
 	return reply, c.server.Detach(ctx, api.DetachRequest{Path: x.data(), Node: node})

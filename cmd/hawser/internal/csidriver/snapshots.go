@@ -54,7 +54,7 @@ func (c *Controller) createSnapshot(ctx context.Context, v api.VolumeSnapshots, 
 	if len(v.Snapshots) >= maxSnapshots {
 		return api.Snapshot{}, status.Errorf(codes.ResourceExhausted, "the claims in volume %s have reached their limit of %d snapshots", v.Volume, maxSnapshots)
 	}
-	s, err := c.server.CreateSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
+	s, err := c.server.CreateSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(v.Volume), Name: name})
 	if errors.Is(err, cluster.EEXIST) { // a request whose reply was lost has only now taken effect
 		err = status.Error(codes.Unavailable, err.Error())
 	}
@@ -62,7 +62,7 @@ func (c *Controller) createSnapshot(ctx context.Context, v api.VolumeSnapshots, 
 }
 
 func (c *Controller) deleteSnapshot(ctx context.Context, volume, name string) error {
-	_, err := c.server.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: volume, Name: name})
+	_, err := c.server.DeleteSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(volume), Name: name})
 	if errors.Is(err, cluster.EINVAL) { // a restore is reading it
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
@@ -85,7 +85,7 @@ func (c *Controller) CreateSnapshot(ctx context.Context, req *csi.CreateSnapshot
 	}
 	defer unlock()
 	// The size is that of the claim, so that Kubernetes restores it only into one that is large enough.
-	q, err := c.server.Quota(ctx, api.QuotaRequest{Path: source.dir()})
+	q, err := c.server.Quota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(source.dir())})
 	if ignoreMissing(err) != nil {
 		return nil, err
 	}

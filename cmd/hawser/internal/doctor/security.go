@@ -36,7 +36,7 @@ func reviewPeerTLS(s member.Status) (f findings) {
 
 func reviewExports(list []api.Export, authSys bool) (f findings) {
 	for _, e := range list {
-		path := bytename.Path(e.Path).Word()
+		path := bytename.Path(e.Exact()).Word()
 		for _, problem := range []string{e.Problem, e.Notice} {
 			if problem != "" {
 				f.add(Warning, "security", "export %s: %s", path, problem).fix("see `hawser export list`")

@@ -39,7 +39,7 @@ func (t *Tree) CreateSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 		return nil, err
 	}
 	results, err := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
-		created, err := t.client.CreateSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
+		created, err := t.client.CreateSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(v.Volume), Name: name})
 		if !errors.Is(err, cluster.EEXIST) {
 			return SnapshotChange{Snapshot: created}, err
 		}
@@ -77,7 +77,7 @@ func (t *Tree) DeleteSnapshot(ctx context.Context, name string) ([]Result[Snapsh
 		return nil, err
 	}
 	results, err := t.Each(ctx, func(ctx context.Context, v api.TreeVolume) (SnapshotChange, error) {
-		deleted, err := t.client.DeleteSnapshot(ctx, api.SnapshotRequest{Volume: v.Volume, Name: name})
+		deleted, err := t.client.DeleteSnapshot(ctx, api.SnapshotRequest{VolumePath: api.NewVolumePath(v.Volume), Name: name})
 		if errors.Is(err, cluster.ENOENT) {
 			return SnapshotChange{Name: name, Unchanged: true}, nil
 		}
@@ -112,7 +112,7 @@ func (t *Tree) ScheduleSnapshots(ctx context.Context, req api.ScheduleRequest) (
 	for _, level := range t.levels() {
 		errs := inner.InParallel(ctx, len(level), func(ctx context.Context, n int) (err error) {
 			i, req := level[n], req
-			req.Volume, req.Junctions = t.Volumes[i].Volume, new(true)
+			req.VolumePath, req.Junctions = api.NewVolumePath(t.Volumes[i].Volume), new(true)
 			schedules[i], err = t.client.ScheduleSnapshots(ctx, req)
 			return err
 		})

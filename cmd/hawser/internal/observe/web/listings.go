@@ -130,10 +130,10 @@ func snapshotTable(volumes []api.VolumeSnapshots) listing.Table {
 func exportTable(exports []api.Export) listing.Table {
 	t := listing.Table{Columns: []string{"PATH", "CLIENTS"}, None: "nothing is exported"}
 	for _, e := range exports {
-		t.Rows = append(t.Rows, []string{e.Path, strings.Join(e.Clients, " ")})
+		t.Rows = append(t.Rows, []string{e.Exact(), strings.Join(e.Clients, " ")})
 		for _, note := range []string{e.Problem, e.Notice} {
 			if note != "" {
-				t.Notes = append(t.Notes, e.Path+": "+note)
+				t.Notes = append(t.Notes, e.Exact()+": "+note)
 			}
 		}
 	}

@@ -61,7 +61,7 @@ func namedAttachments(r registry.View, req api.ExportRequest) (list []registry.A
 		return nil
 	}
 	for _, e := range req.Exports {
-		if name, err := exports.CleanPath(e.Path); err == nil {
+		if name, err := exports.CleanPath(e.Exact()); err == nil {
 			list = append(list, r.AttachmentsOf(name)...)
 		}
 	}

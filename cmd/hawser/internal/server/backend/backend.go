@@ -146,7 +146,7 @@ func (b *Backend) ServePeers(log *slog.Logger, options ...api.Option) *api.Serve
 // RaiseSnapshotSchedule is an inner.RaiseFunc for a volume of any pool.
 func (b *Backend) RaiseSnapshotSchedule(ctx context.Context, name string, s volume.SnapshotSchedule) error {
 	_, err := b.ScheduleSnapshots(ctx, api.ScheduleRequest{
-		Volume: name, Change: s.Since(volume.SnapshotSchedule{}), Junctions: new(true), AtLeast: true,
+		VolumePath: api.NewVolumePath(name), Change: s.Since(volume.SnapshotSchedule{}), Junctions: new(true), AtLeast: true,
 	})
 	return err
 }

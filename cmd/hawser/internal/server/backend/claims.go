@@ -79,6 +79,6 @@ func tokenPaths(r registry.View) []string {
 func keepClaimExports(ctx context.Context, m *member.Node, old []exports.Export, requested []api.Export) ([]exports.Export, []api.Export, error) {
 	roots, err := claimRoots(ctx, m)
 	kept := slices.DeleteFunc(slices.Clone(old), func(e exports.Export) bool { return !api.IsClaimExport(roots, e.Path) })
-	others := slices.DeleteFunc(slices.Clone(requested), func(e api.Export) bool { return api.IsClaimExport(roots, path.Clean(e.Path)) })
+	others := slices.DeleteFunc(slices.Clone(requested), func(e api.Export) bool { return api.IsClaimExport(roots, path.Clean(e.Exact())) })
 	return kept, others, err
 }

@@ -27,14 +27,14 @@ type classService struct {
 func (svc *classService) Class(ctx context.Context, name string) (api.Class, error) {
 	_, a, err := Lookup(ctx, svc.member, name)
 	if err != nil {
-		return api.Class{Path: name}, err
+		return api.Class{FilePath: api.NewFilePath(name)}, err
 	}
 	return svc.describeClass(name, a.Class), nil
 }
 
 func (svc *classService) describeClass(name string, c cluster.Class) api.Class {
 	return api.Class{
-		Path: name, Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: api.ExplicitMinCopies(c.MinCopies),
+		FilePath: api.NewFilePath(name), Consistency: c.Consistency.String(), Copies: c.Copies, MinCopies: api.ExplicitMinCopies(c.MinCopies),
 		Code: c.Code.String(), Disk: c.Disk.String(), Unit: c.Unit.String(), ReadAhead: unlessDefault(c.ReadAhead),
 		OldVersions: unlessDefault(c.OldVersions), Tier: describeTier(svc.member, c.Remote, c.RemoteAfter),
 	}
@@ -54,13 +54,13 @@ func unlessDefault[T interface {
 // SetClass changes the class of a directory. With class.Convert it also starts to convert the
 // existing files.
 func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Class, error) {
-	v, a, err := Lookup(ctx, svc.member, class.Path)
+	v, a, err := Lookup(ctx, svc.member, class.Exact())
 	if err != nil {
 		return class, err
 	}
 	if a.Type != cluster.TypeDirectory {
 		return class, cluster.ENOTDIR.Errorf("%s is not a directory; to change a file's class, run `hawser class set --convert` on its directory",
-			bytename.Path(class.Path))
+			bytename.Path(class.Exact()))
 	}
 	c, err := parseClass(class, a.Class)
 	if err != nil {
@@ -72,14 +72,14 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 	if err := svc.check(c); err != nil {
 		return class, err
 	}
-	if err := commitAt(ctx, v, class.Path, a.Ino, &volume.SetClass{Ino: a.Ino, Class: c}); err != nil {
+	if err := commitAt(ctx, v, class.Exact(), a.Ino, &volume.SetClass{Ino: a.Ino, Class: c}); err != nil {
 		return class, err
 	}
 	if err := waitForSets(ctx, v, c); err != nil {
 		return class, fmt.Errorf("the class is set but not usable yet: %w", err)
 	}
 	if class.Convert {
-		x, err := v.PutConversion(ctx, volume.NewConversion(a.Ino, class.Path, c))
+		x, err := v.PutConversion(ctx, volume.NewConversion(a.Ino, class.Exact(), c))
 		if errors.Is(err, cluster.ENOSPC) { // SetClass has accepted the code
 			err = cluster.ENOSPC.Errorf("the volume has too many conversions: " +
 				"wait for the oldest running one in `hawser class conversions`, or cancel it, and repeat the command")
@@ -87,11 +87,11 @@ func (svc *classService) SetClass(ctx context.Context, class api.Class) (api.Cla
 		if err != nil {
 			return class, fmt.Errorf("the class is set, but the conversion failed to start: %w", err)
 		}
-		set := svc.describeClass(class.Path, c)
+		set := svc.describeClass(class.Exact(), c)
 		set.Conversion, set.Warning = x.ID, svc.placement.warning(v, c)
 		return set, nil
 	}
-	set, err := svc.Class(ctx, class.Path)
+	set, err := svc.Class(ctx, class.Exact())
 	set.Warning = svc.placement.warning(v, c)
 	return set, err
 }

@@ -63,19 +63,19 @@ func (svc *classService) CancelConversion(ctx context.Context, req api.Conversio
 	var v *member.Volume
 	var c volume.Conversion
 	found := false
-	if at, a, err := Lookup(ctx, svc.member, req.Path); err == nil {
+	if at, a, err := Lookup(ctx, svc.member, req.Exact()); err == nil {
 		v = at
 		c, found = v.View().Conversion(a.Ino)
 	}
 	for _, at := range svc.member.Volumes() {
 		for _, x := range at.View().Conversions() {
-			if !found && x.Path == req.Path {
+			if !found && x.Path == req.Exact() {
 				v, c, found = at, x, true
 			}
 		}
 	}
 	if !found || c.State != volume.Converting {
-		return cluster.ENOENT.Errorf("%s is not being converted: see `hawser class conversions`", bytename.Path(req.Path))
+		return cluster.ENOENT.Errorf("%s is not being converted: see `hawser class conversions`", bytename.Path(req.Exact()))
 	}
 	c.State = volume.ConversionCancelled
 	_, err := v.PutConversion(ctx, c)

@@ -83,7 +83,7 @@ func exportNotices(t *exports.Table, attached bool) []string {
 }
 
 func describeExport(e exports.Export) api.Export {
-	return api.Export{Path: e.Path, Clients: exports.Texts(e.Rules)}
+	return api.Export{FilePath: api.NewFilePath(e.Path), Clients: exports.Texts(e.Rules)}
 }
 
 // exportDir returns the directory at a clean path, in any pool. It follows junctions, but no symbolic links.
@@ -202,7 +202,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 			return change, fmt.Errorf("%s%w", where, err)
 		}
 		for _, notice := range notices {
-			change.Notices = append(change.Notices, where+bytename.Path(e.Path).Word()+": "+notice)
+			change.Notices = append(change.Notices, where+bytename.Path(e.Exact()).Word()+": "+notice)
 		}
 	}
 	change.Removed, change.Added, change.DryRun = exportsOnlyIn(old, next), exportsOnlyIn(next, old), req.DryRun
@@ -212,7 +212,7 @@ func (svc *exportService) changeExports(ctx context.Context, req api.ExportReque
 	}
 	next.Inherits = edit.table.Inherits
 	for _, e := range change.Added {
-		added, _ := next.Find(e.Path)
+		added, _ := next.Find(e.Exact())
 		if id := added.Dir.Volume; next.Junctions.Of(id) != nil && !next.Restricted()[id] {
 			change.Notices = append(change.Notices, fmt.Sprintf("%s also admits the clients around its junction: see `hawser export inherit`", r.VolumePath(id)))
 		}
@@ -277,7 +277,7 @@ func (svc *exportService) endsInheritance(ctx context.Context, r registry.View, 
 		root, err := svc.routed.ExportRoot(ctx, rootPath)
 		return root.Empty, err
 	}
-	isRoot := func(named api.Export) bool { return r.ResolvePath(named.Path) == rootPath }
+	isRoot := func(named api.Export) bool { return r.ResolvePath(named.Exact()) == rootPath }
 	return first || req.Action == api.ExportSet && slices.ContainsFunc(req.Exports, isRoot), nil
 }
 
@@ -331,21 +331,22 @@ func (svc *exportService) index(ctx context.Context, name string, step volume.In
 
 // editExport applies one export of a request to a table that is not published yet. stored has the published rules.
 func (svc *exportService) editExport(ctx context.Context, t *exports.Table, action api.ExportAction, e api.Export, stored iter.Seq[string]) (notices []string, err error) {
-	if e.Path, err = exports.CleanPath(e.Path); err != nil {
+	name, err := exports.CleanPath(e.Exact())
+	if err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
 	if action == api.ExportRemove {
-		t.Exports, err = t.Remove(e.Path, e.Clients)
+		t.Exports, err = t.Remove(name, e.Clients)
 		return nil, err
 	}
-	entry, err := exports.ParseEntry(e.Path, e.Clients)
+	entry, err := exports.ParseEntry(name, e.Clients)
 	if err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
 	if err := exports.RefuseNewRanges(entry.Rules, stored); err != nil {
 		return nil, cluster.EINVAL.Errorf("%w", err)
 	}
-	dir, err := svc.exportDir(ctx, e.Path)
+	dir, err := svc.exportDir(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -353,7 +354,7 @@ func (svc *exportService) editExport(ctx context.Context, t *exports.Table, acti
 	if action == api.ExportSet {
 		edit = t.Set
 	}
-	t.Exports, err = edit(exports.Export{Path: e.Path, Dir: dir, Rules: entry.Rules})
+	t.Exports, err = edit(exports.Export{Path: name, Dir: dir, Rules: entry.Rules})
 	return optionNotices(&entry), err
 }
 

@@ -42,15 +42,15 @@ type quotaRef struct {
 }
 
 func (svc *quotaService) resolveQuota(ctx context.Context, req api.QuotaRequest) (quotaRef, error) {
-	v, a, err := Lookup(ctx, svc.member, req.Path)
-	ref := quotaRef{v, req.Kind, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Path), a.Ino}
+	v, a, err := Lookup(ctx, svc.member, req.Exact())
+	ref := quotaRef{v, req.Kind, volume.QuotaTarget{Kind: quotaKinds[req.Kind], ID: uint64(a.Ino)}, path.Clean("/" + req.Exact()), a.Ino}
 	owner := req.Kind == api.QuotaUser || req.Kind == api.QuotaGroup
 	switch {
 	case err != nil:
 	case ref.target.Kind == 0:
 		err = cluster.EINVAL.Errorf("unknown kind of quota %q: use tree, each-child, user, group, each-user or each-group", req.Kind)
 	case a.Type != cluster.TypeDirectory:
-		err = cluster.ENOTDIR.Errorf("%s is not a directory", bytename.Path(req.Path))
+		err = cluster.ENOTDIR.Errorf("%s is not a directory", bytename.Path(req.Exact()))
 	case req.Kind.IsDefault() && a.Ino != cluster.RootIno:
 		err = cluster.EINVAL.Errorf("a default quota applies to a whole volume: use the path /%s", v.Name())
 	case owner && a.Ino != cluster.RootIno:
@@ -277,7 +277,7 @@ func volumeQuotas(v volume.View, root string, now cluster.Time) (list []api.Quot
 
 // DiskUsage returns the usage of a quota tree or of a whole volume.
 func (svc *quotaService) DiskUsage(ctx context.Context, name string) (api.DiskUsage, error) {
-	ref, err := svc.resolveQuota(ctx, api.QuotaRequest{Path: name})
+	ref, err := svc.resolveQuota(ctx, api.QuotaRequest{FilePath: api.NewFilePath(name)})
 	if err != nil {
 		return api.DiskUsage{}, err
 	}

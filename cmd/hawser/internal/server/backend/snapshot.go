@@ -98,7 +98,7 @@ func (svc *snapshotService) CreateSnapshot(ctx context.Context, req api.Snapshot
 	if volume.CheckName(req.Name) != cluster.OK || strings.ContainsFunc(req.Name, unprintable) {
 		return api.Snapshot{}, cluster.EINVAL.Errorf("invalid snapshot name %q: use a printable UTF-8 file name of up to %d bytes, without a slash", req.Name, cluster.MaxName)
 	}
-	v, err := svc.snapshotVolume(ctx, req.Volume)
+	v, err := svc.snapshotVolume(ctx, req.Exact())
 	if err != nil {
 		return api.Snapshot{}, err
 	}
@@ -119,7 +119,7 @@ func (svc *snapshotService) CreateSnapshot(ctx context.Context, req api.Snapshot
 
 // DeleteSnapshot deletes a snapshot. Its space is freed in the background.
 func (svc *snapshotService) DeleteSnapshot(ctx context.Context, req api.SnapshotRequest) (api.Snapshot, error) {
-	v, err := svc.snapshotVolume(ctx, req.Volume)
+	v, err := svc.snapshotVolume(ctx, req.Exact())
 	if err != nil {
 		return api.Snapshot{}, err
 	}
@@ -141,7 +141,7 @@ func (svc *snapshotService) ScheduleSnapshots(ctx context.Context, req api.Sched
 }
 
 func (svc *snapshotService) trySchedule(ctx context.Context, req api.ScheduleRequest) (api.SnapshotSchedule, error) {
-	v, err := svc.snapshotVolume(ctx, req.Volume)
+	v, err := svc.snapshotVolume(ctx, req.Exact())
 	if err != nil {
 		return api.SnapshotSchedule{}, err
 	}

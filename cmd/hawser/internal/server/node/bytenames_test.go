@@ -28,7 +28,7 @@ func TestByteNames(t *testing.T) {
 		}
 		put(t, c, fh, name, []byte("data"))
 	})
-	if got, err := n.SetClass(within(t), api.Class{Path: dir, Consistency: "relaxed", Convert: true}); err != nil || got.Path != dir {
+	if got, err := n.SetClass(within(t), api.Class{FilePath: api.NewFilePath(dir), Consistency: "relaxed", Convert: true}); err != nil || got.Exact() != dir {
 		t.Errorf("SetClass: got path %q, %v", got.Path, err)
 	}
 	if got, err := n.Conversions(within(t)); err != nil || len(got) != 1 || got[0].Exact() != dir {

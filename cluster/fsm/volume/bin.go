@@ -82,6 +82,9 @@ func (d *deleter) moveToBin(e *DoomedEntry, dir cluster.Ino, name string, size U
 		copyXattrs(tx, &n, &to)
 		return discardName(tx, &from, name, &n)
 	}
+	if d.Cause == CauseImport { // after an undo, the file is the user's, and no refresh deletes it again
+		n.imported = importMark{}
+	}
 	resizeRemoval(tx, bin, size, 1)
 	n.discarded = n.Type == cluster.TypeRegular && n.Nlink == 1
 	n.emitChanged(tx)

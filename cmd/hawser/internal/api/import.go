@@ -39,4 +39,6 @@ type Import struct {
 	Failures uint32 `json:"failures,omitempty"` // attempts since the last progress
 	// Waiting is the number of files whose deletion waits for confirmation.
 	Waiting uint64 `json:"waiting_deletions,omitempty"`
+	// Paused means that the refresh has reached its deletions, and that those are paused.
+	Paused bool `json:"deletions_paused,omitempty"`
 }

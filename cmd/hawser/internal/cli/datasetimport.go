@@ -162,6 +162,9 @@ func importLine(x *api.Import) string {
 	if x.Waiting > 0 {
 		line += fmt.Sprintf("; waits for confirmation to delete %d files", x.Waiting)
 	}
+	if x.Paused {
+		line += "; waits for `hawser deletions resume`"
+	}
 	if x.Error != "" {
 		line += "; will retry after: " + x.Error
 	}

@@ -64,6 +64,9 @@ func TestRefreshHasTheSafetyNet(t *testing.T) {
 	}
 	c.fails(refresh, "would delete 101 files", "hawser deletions confirm /main/set")
 	c.says("deletions list", "import /main/set: waits for confirmation to delete 101 of 102")
+	c.says("deletions pause")
+	c.says("dataset status /main/set", "waits for `hawser deletions resume`")
+	c.says("deletions resume")
 	c.says("deletions confirm /main/set")
 	c.awaits("dataset status /main/set", "done")
 	c.says("dataset status /main/set", "removed: 101")

@@ -127,4 +127,7 @@ func TestTrashTakesOnlyWhatItCanRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.expect("same=1", "d/empty:0")
+
+	f.begin()
+	f.finish("same=1", "d/empty:0") // the next refresh keeps what was restored
 }

@@ -62,7 +62,7 @@ func (svc *datasetService) Datasets(ctx context.Context, name string) ([]api.Dat
 
 func (svc *datasetService) describeDataset(name string, v volume.View, a *cluster.Attr) api.Dataset {
 	d := api.Dataset{FilePath: api.NewFilePath(name), State: api.DatasetWritable}
-	imported := describeImport(v, a.Ino) // first, so that a finished import shows its seal
+	imported := svc.describeImport(v, a.Ino) // first, so that a finished import shows its seal
 	if s, ok := v.SealOf(a); ok {
 		d = svc.describeSeal(name, v, &s)
 	}

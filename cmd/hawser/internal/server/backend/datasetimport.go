@@ -84,13 +84,16 @@ func (svc *datasetService) PreviewCancelImport(ctx context.Context, name string)
 }
 
 // describeImport returns the import into a directory, or nil.
-func describeImport(v volume.View, dir cluster.Ino) *api.Import {
+func (svc *datasetService) describeImport(v volume.View, dir cluster.Ino) *api.Import {
 	x, ok := importer.Find(v, dir)
 	if !ok {
 		return nil
 	}
+	r, err := svc.member.Registry()
+	paused := v.DeletionGuard(x.Job.JobKey).Paused || err == nil && r.DeletionsPaused()
 	return &api.Import{
 		Source: x.URL, Phase: x.Phase, Cancelled: !x.Active() && x.Phase != importer.Done, Copy: x.Copy, Refresh: x.Pass > 1,
 		Verify: x.Verify || x.Copy, Counts: x.Counts, Error: x.Job.Error, Failures: x.Job.Failures, Waiting: x.Waiting(v),
+		Paused: paused && x.Active() && x.Phase == importer.Pruning,
 	}
 }

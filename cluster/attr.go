@@ -32,6 +32,7 @@ type Attr struct {
 	Ino    Ino
 	Gen    uint32 // generation: random, part of the file handle
 	Type   FileType
+	Hidden uint16 // links that are in no directory; Nlink includes them only in what clients see
 	Mode   uint32 // 07777
 	Nlink  uint32
 	UID    uint32

@@ -117,6 +117,9 @@ func (s *System) Link(r *Request, f, dir File, name string) (Attr, ChangeInfo, e
 	if m.isControlName(r, dir, name) {
 		return Attr{}, ChangeInfo{}, cluster.EEXIST
 	}
+	if a, _ := m.replica.peek(f); a.Nlink == 0 && a.Hidden > 0 && !m.inodes.mayUseAside(r, &a) {
+		return Attr{}, ChangeInfo{}, cluster.ESTALE
+	}
 	body, err := c.once(volume.Link{Cred: r.cred, Ino: f.Ino, Dir: dir.Ino, Name: name})
 	if errors.Is(err, cluster.ENOENT) { // f has no name; see inodeReader.accessible
 		err = cluster.ESTALE
@@ -179,9 +182,13 @@ func (s *System) Rename(r *Request, fromDir File, fromName string, toDir File, t
 		return from, to, cluster.EEXIST
 	}
 	cmd := volume.Rename{Cred: r.cred, FromDir: fromDir.Ino, FromName: fromName, ToDir: toDir.Ino, ToName: toName, Dated: true}
-	if ino := volume.AsideIno(toName); ino != 0 {
-		hasOpens := r.unopened.file != fromDir // an NFSv3 client may use the file after another client's open has ended
-		cmd.Aside, cmd.Machine, cmd.Opened = true, r.machine.String(), hasOpens && c.m.opens.has(ino)
+	if ino := volume.AsideIno(toName); ino != 0 && r.machine != (machine{}) {
+		cmd.Aside, cmd.Machine = true, r.machine.String()
+		cmd.Opened = !r.machine.stateless && c.m.opens.has(ino) // an NFSv3 client may use the file after another client's open has ended
+		cmd.Counted = s.cfg.Level() >= volume.FeatureCountedAsides.Level
+		if !cmd.Counted && r.machine.stateless {
+			cmd.Machine = machine{}.String() // the previous release does not tell these clients apart
+		}
 	}
 	body, err := c.once(cmd)
 	if err != nil {

@@ -29,6 +29,8 @@ const (
 	ReportScan   Report = "scan"
 	ReportStatus Report = "status"
 	ReportWarm   Report = "warm"
+	// ReportRemoved lists the reader's hidden names in the tree.
+	ReportRemoved Report = "removed"
 	// ReportCancelWarm ends the reader's warm-ups of the tree. It is a report, so that it works on a read-only mount.
 	ReportCancelWarm Report = "cancel-warm"
 )
@@ -37,7 +39,7 @@ const (
 // the last attributes have promised. It is below a page, so that one READ fetches all of it.
 func (r Report) Size() int {
 	switch r {
-	case ReportStatus:
+	case ReportStatus, ReportRemoved:
 		return 1536
 	case ReportScan:
 		return 320
@@ -85,7 +87,7 @@ type ControlCall struct {
 // and this node's replica has every change that preceded the call.
 type Controller interface {
 	// Report returns the Size bytes of the Report that call names. It fails with EAGAIN if the client must ask again.
-	// The users of a client share its cache, so the text must not depend on who asks.
+	// The users of a client share its cache, so a text that depends on who asks can reach another who reads at that moment.
 	Report(ctx context.Context, call ControlCall) ([]byte, error)
 	// Change passes cmd to commit, unless it refuses it. cmd is a volume.SetClass, a volume.BeginUnseal,
 	// or a volume.BeginSeal whose Path it must fill in.
@@ -123,7 +125,7 @@ var controlEntries = func() []controlEntry {
 	for o := range cluster.SharedVersions + 1 {
 		list = append(list, controlEntry{name: "old_versions=" + o.String(), setting: volume.FieldOldVersions, class: Class{OldVersions: o}})
 	}
-	return list
+	return append(list, controlEntry{name: string(ReportRemoved), report: true})
 }()
 
 // listed is false for the reports that have an effect, so that `cat .hawser/*` has none.

@@ -1,6 +1,8 @@
 package vfs
 
 import (
+	"slices"
+
 	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/acl"
@@ -79,9 +81,9 @@ func (in *inodeReader) forRead(r *Request, f File) (Attr, error) {
 //
 //   - Can be read and written while anybody may have it open (accessible). A read-only open may be unknown after a
 //     crash, and an NFSv3 or pNFS client uses no open of its own.
-//   - Takes changes of its attributes only from a caller that is known to have it open (admitChange). A chmod by
+//   - Takes changes of its attributes only from a caller that has it open or may use an Aside (admitChange). A chmod by
 //     name would otherwise succeed, and be lost.
-//   - Gets no new name (System.Link).
+//   - Gets a new name only from a caller that may use an Aside (System.Link).
 
 // nameless reports whether a file is unlinked, or has all its names in a removed tree.
 func (in *inodeReader) nameless(a *Attr) bool { return a.Nlink == 0 || in.View.InTrash(a) }
@@ -89,7 +91,7 @@ func (in *inodeReader) nameless(a *Attr) bool { return a.Nlink == 0 || in.View.I
 // accessible reports whether an unlinked file is still accessible: it is open here, it has a recorded
 // open or an Aside, or a fenced front-end may have had it open. Otherwise it is about to be freed.
 func (in *inodeReader) accessible(a *Attr) bool {
-	_, aside := in.View.Aside(a.Ino)
+	aside := len(in.View.Asides(a.Ino)) > 0
 	return aside || in.opens.has(a.Ino) || in.hasRecord(a.Ino, anyState) || in.View.HeldOver(a.Ino) ||
 		a.Nlink > 0 && in.cfg.Now() < in.View.HoldEnds()
 }
@@ -97,10 +99,19 @@ func (in *inodeReader) accessible(a *Attr) bool {
 // AsideIno returns the inode number in a name that a client gives to a removed file, or 0 for any other name.
 func AsideIno(name string) Ino { return volume.AsideIno(name) }
 
-// isAsideFor reports whether r's machine has renamed a file aside.
-func (in *inodeReader) isAsideFor(r *Request, ino Ino) bool {
-	a, ok := in.View.Aside(ino)
-	return ok && a.Machine == r.machine.String()
+// hasOwnAside reports whether r's machine has made one of some Asides.
+func (in *inodeReader) hasOwnAside(r *Request, asides []volume.Aside) bool {
+	return slices.ContainsFunc(asides, func(a volume.Aside) bool {
+		return a.Machine == r.machine.String() || a.Owner() == "" && r.machine.stateless
+	})
+}
+
+// mayUseAside reports whether r's caller may be using a file that has an Aside. If its use would
+// leave no open, then any caller may.
+func (in *inodeReader) mayUseAside(r *Request, a *Attr) bool {
+	asides := in.View.Asides(a.Ino)
+	leavesNoOpen := r.machine.stateless || a.Type != cluster.TypeRegular
+	return leavesNoOpen && len(asides) > 0 || in.hasOwnAside(r, asides)
 }
 
 // admitChange fails with ESTALE if f has no name, and r's caller is not known to have it open. If f loses
@@ -113,7 +124,7 @@ func (in *inodeReader) admitChange(r *Request, f File) error {
 		return nil
 	}
 	a, err := in.get(r, f)
-	if err == nil && in.nameless(&a) && !in.hasRecord(f.Ino, isCallers) && !in.isAsideFor(r, f.Ino) {
+	if err == nil && in.nameless(&a) && !in.hasRecord(f.Ino, isCallers) && !in.mayUseAside(r, &a) {
 		return cluster.ESTALE
 	}
 	return err
@@ -173,12 +184,23 @@ func isRegular(a *Attr) error {
 // changeShift is the number of bits that the change attribute of clients has below a log index.
 const changeShift = volume.ChangeShift
 
-// show returns stored attributes as r's client sees them. Linux takes a file without links for stale,
-// so the machine that has renamed a file aside sees that name as a link.
-func (in *inodeReader) show(r *Request, a Attr) Attr {
-	if a.Nlink == 0 && in.isAsideFor(r, a.Ino) {
-		a.Nlink = 1
+// countLinks adds the hidden names to a.Nlink. Afterwards, Nlink equals Hidden if the file has no name that r's client
+// can rightly have cached. Linux takes a file without links for stale, so a machine always sees its own Aside.
+func (in *inodeReader) countLinks(r *Request, a *Attr) {
+	if a.Nlink == 0 {
+		switch asides := in.View.Asides(a.Ino); {
+		case in.hasOwnAside(r, asides):
+			a.Nlink, a.Hidden = uint32(len(asides)), 0
+		case slices.ContainsFunc(asides, func(x volume.Aside) bool { return !x.Shared }):
+			a.Hidden = 0
+		}
 	}
+	a.Nlink += uint32(a.Hidden)
+}
+
+// show returns stored attributes as r's client sees them.
+func (in *inodeReader) show(r *Request, a Attr) Attr {
+	in.countLinks(r, &a)
 	a.Change = volume.ShownChange(&a)
 	a.Kept = cluster.Kept{}
 	if a.ACL != "" || a.Seal != 0 || in.mirror.enabled.Load() {

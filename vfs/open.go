@@ -219,8 +219,7 @@ func (s *System) Open(r *Request, f File) error {
 	if released {
 		// The file was unlinked before this open was counted. It survives if it has a recorded
 		// open, a delegation or an Aside, or if it is kept for the clients of a fenced front-end.
-		_, kept := m.View.Aside(f.Ino)
-		kept = kept || m.View.HeldOver(f.Ino)
+		kept := len(m.View.Asides(f.Ino)) > 0 || m.View.HeldOver(f.Ino)
 		m.View.States(f.Ino, func(s *volume.State) bool {
 			kept = kept || s.Kind == volume.StateOpen || s.Kind == volume.StateDelegation
 			return !kept

@@ -3,6 +3,7 @@ package vfs
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -97,16 +98,20 @@ const (
 	asideKept   = cluster.Time(7 * 24 * time.Hour) // after its last use; well above volume.AtimeResolution
 )
 
-// endAsides keeps the Asides of dead clients from holding space unseen. Nothing proves that a client is dead: it may be
+// endAsides keeps the Asides of dead clients from holding space for ever. Nothing proves that a client is dead: it may be
 // suspended, or use NFSv3 or a bind mount, which have no opens. So the name becomes visible, which harms no user of
 // the file: as soon as the file's opens have ended, or after asideHidden if it had none. Only if the directory is gone
 // or refuses the name is the file given up: with its opens, or after asideKept if it had none.
 //
 // If the client removes the name just then, and the file has other links, the name can stay visible.
 func (r *reaper) endAsides(ctx context.Context) error {
-	for _, ino := range r.View.UnopenedAsides() {
-		aside, ok := r.View.Aside(ino)
+	for _, aside := range slices.Collect(r.View.AllAsides) {
+		ino := volume.AsideIno(aside.Name)
+		if r.View.MayBeOpen(ino) {
+			continue
+		}
 		a, _ := r.View.Inode(ino)
+		ok := slices.Contains(r.View.Asides(ino), aside) // its client may have removed it during this round
 		now := r.cfg.Now()
 		closed := aside.Opened && a.Nlink == 0 // with other links, its opens for reading are not recorded
 		if !ok || !closed && now-a.Ctime < asideHidden {

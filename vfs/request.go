@@ -103,17 +103,22 @@ func (r *Request) SetLayout(l WriteLayout) { r.striped, r.layout = true, l }
 // Layout returns the layout that SetLayout set, for implementations of LayoutFencer.
 func (r *Request) Layout() WriteLayout { return r.layout }
 
-// machine holds the arguments of SetMachine. All clients of NFSv3 and NFSv4.0 have the zero value.
+// A machine is the client that has sent a request. NFSv4.0 opens files only by their directory and name, so
+// its clients have the zero value, which hides no names.
 type machine struct {
-	owner  string
-	server cluster.IdentityID
+	owner     string
+	server    cluster.IdentityID
+	stateless bool // it has no opens
 }
 
-// SetMachine names the client that has sent r, in a way that outlasts its state. Only that client can use the
-// files that it has renamed aside; see volume.Aside. One owner has a separate cache of names for each server.
+// SetMachine names the client that has sent r, in a way that outlasts its state; see volume.Aside.
+// One owner has a separate cache of names for each server.
 func (r *Request) SetMachine(owner string, server cluster.IdentityID) {
 	r.machine = machine{owner: owner, server: server}
 }
+
+// SetHost names a client of NFSv3 by its address.
+func (r *Request) SetHost(address string) { r.machine = machine{owner: address, stateless: true} }
 
 // String returns m as volume.Aside.Machine.
 func (m machine) String() string { return fmt.Sprintf("%d %s", m.server, m.owner) }

@@ -69,8 +69,8 @@ func (ns *namespace) lookup(r *Request, dir File, name string) (File, Attr, erro
 	}
 	for range lookups {
 		e, ok := ns.View.Lookup(dir.Ino, name)
-		if _, isAside := ns.View.AsideAt(dir.Ino, name); !ok && isAside && ns.inodes.isAsideFor(r, volume.AsideIno(name)) {
-			a, exists := ns.View.Inode(volume.AsideIno(name)) // NFSv4.0 opens the file again by this name
+		if _, isAside := ns.View.AsideAt(dir.Ino, name, r.cred.UID); !ok && isAside {
+			a, exists := ns.View.Inode(volume.AsideIno(name))
 			e, ok = volume.Dirent{Ino: a.Ino, Gen: a.Gen}, exists
 		}
 		if !ok && name == SnapshotDir {

@@ -9,7 +9,8 @@ import (
 )
 
 func init() {
-	goldenStates = append(goldenStates, goldenState{"v11/aside", volume.New, asideCommands, describeAsides})
+	goldenStates = append(goldenStates, goldenState{"v11/aside", volume.New, asideCommands, describeAsides},
+		goldenState{"v12/counted-aside", volume.New, countedAsideCommands, describeCountedAsides})
 }
 
 func asideName(ino cluster.Ino) string { return fmt.Sprintf(".nfs%016x00000001", uint64(ino)) }
@@ -30,8 +31,33 @@ func asideCommands() [][]byte {
 func describeAsides(m *fsm.Machine) string {
 	text, v := describeVolumeV2(m), volume.View{Reader: m.Reader()}
 	for ino := cluster.Ino(13); ino <= 15; ino++ {
-		a, ok := v.Aside(ino)
-		text += fmt.Sprintf("inode %d is held: %t, and aside: %t %+v\n", ino, v.Held(ino), ok, a)
+		a := append(v.Asides(ino), volume.Aside{})[0]
+		text += fmt.Sprintf("inode %d is held: %t, and aside: %t {Dir:%d Name:%s UID:%d Machine:%s Opened:%t}\n",
+			ino, v.Held(ino), a.Dir != 0, a.Dir, a.Name, a.UID, a.Machine, a.Opened)
+	}
+	return text
+}
+
+// countedAsideCommands hides both names of the new file 13, and the name of the new socket 14.
+func countedAsideCommands() [][]byte {
+	l := &goldenLog{commands: volumeCommandsV2(), lastIno: 12}
+	hide := func(name string, counter int) {
+		hidden := fmt.Sprintf(".nfs%016x%08x", uint64(l.lastIno), counter)
+		l.add(volume.Rename{FromDir: 1, FromName: name, ToDir: 1, ToName: hidden, Aside: true, Machine: "1 client", Counted: true})
+	}
+	l.create(1, "used", cluster.TypeRegular)
+	l.add(volume.Link{Ino: l.lastIno, Dir: 1, Name: "used too"})
+	hide("used", 1)
+	hide("used too", 2)
+	l.create(1, "socket", cluster.TypeSocket)
+	hide("socket", 3)
+	return l.commands
+}
+
+func describeCountedAsides(m *fsm.Machine) string {
+	text := describeVolumeV2(m)
+	for _, a := range (volume.View{Reader: m.Reader()}).AsidesBelow("") {
+		text += fmt.Sprintf("%s of %q since %d, shared: %t; its file counts %d\n", a.Path, a.Machine, a.Since, a.Shared, a.File.Hidden)
 	}
 	return text
 }

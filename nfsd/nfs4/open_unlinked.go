@@ -16,7 +16,7 @@ func (c *compound) findAndHold(a *openArgs) (o foundFile, sid state.Stateid, st 
 		o, st = c.find(a)
 		switch {
 		case st != proto.OK:
-		case a.claim == proto.ClaimFH && o.attr.Nlink == 0:
+		case a.claim == proto.ClaimFH && o.attr.Nlink == uint32(o.attr.Hidden):
 			sid, st = c.holdUnlinked(a, o.file)
 		case o.delegated:
 			sid, st = c.holdDelegated(a, &o)
@@ -45,12 +45,11 @@ type foundFile struct {
 	noOpen     bool              // the delegation was granted instead of an open
 }
 
-// holdUnlinked answers an OPEN by handle of a file that has no name left.
+// holdUnlinked answers an OPEN by handle of a file that has no name left, or only the hidden names of other machines.
 //
 // Linux opens a cached name by handle without revalidating it, and looks it up again
 // only if that fails. So the answer is STALE even while other opens keep the file alive.
-// A retransmitted OPEN that took effect before a failover keeps its result. A client that has
-// renamed the file aside does not get here, because it sees a link.
+// A retransmitted OPEN that took effect before a failover keeps its result.
 //
 // Any other client's reopen through /proc fails too, because it sends the same request (nfs4_file_open).
 // Granting the one repetition that follows (do_filp_open) would not be safe: two programs that open the

@@ -80,7 +80,7 @@ byLetter = $(patsubst shard-$1-%,-run '^Test[%]',$(filter-out shard-$1,$@))
 # The wide tier does not repeat the tests of these packages that the gate has run whole.
 beyondGate = $(if $(filter wide,$(HAWSER_TIER)),$$($(BIN)/testrun beyond-gate $1),$1)
 
-system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
+system_PACKAGES    = autofs curl erofs-utils jq libnfs-utils nfs-kernel-server qemu-utils qemu-block-extra $(if $(IS_FULL),python3-venv)
 system_PROGRAMS    = minio weed $(if $(WITH_LONG_TESTS),versitygw) $(if $(IS_FULL),helm kube-apiserver etcd unpacked/directory unpacked/udev python/packages.txt)
 FULL_ONLY   = ^TestRecipe|^TestUpgradeOfFullCluster|^TestLoneRestartInOldCluster|^TestChart$$|^TestActiveDirectory$$|^TestQualify$$
 SYSTEM_SKIP = ^TestAgainst|^TestDataOfOldestRelease$(if $(WITH_LONG_TESTS),,|^TestLockMix|^TestS3Gateway)$(if $(IS_FULL),,|$(FULL_ONLY))

@@ -329,9 +329,10 @@ func (c *checker) checkUnlinked() {
 			c.inodef(ino, "the unlinked list's key %x is damaged", key)
 			return
 		}
-		if n, ok := c.inode(ino); !ok {
+		n, ok := c.inode(ino)
+		if !ok {
 			c.inodef(ino, "is on the unlinked list, but is missing")
-		} else if n.Type != cluster.TypeRegular {
+		} else if n.Type != cluster.TypeRegular && list != unlinkedAside {
 			c.inodef(ino, "is on the unlinked list, but is not a regular file")
 		}
 		_, ready := c.Get(nil, appendUnlinkedKey(nil, unlinkedReady, ino))
@@ -339,8 +340,11 @@ func (c *checker) checkUnlinked() {
 			c.inodef(ino, "is held and ready to be reaped")
 		}
 		if list == unlinkedAside {
-			if a, err := decodeAside(val); err != nil || AsideIno(a.Name) != ino || ready {
-				c.inodef(ino, "has a hidden name that is damaged, or that does not keep it")
+			asides, err := decodeAsides(val)
+			misnamed := slices.ContainsFunc(asides, func(a Aside) bool { return AsideIno(a.Name) != ino })
+			counted := slices.DeleteFunc(asides, func(a Aside) bool { return a.Since == 0 })
+			if err != nil || misnamed || len(counted) != int(n.Hidden) || ready {
+				c.inodef(ino, "has hidden names that are damaged or miscounted, or that do not keep it")
 			}
 		}
 		if list != unlinkedHeld {

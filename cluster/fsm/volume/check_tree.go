@@ -46,13 +46,16 @@ func (c *checker) checkInodes() {
 		if n.Type == cluster.TypeSymlink && (n.Target == "" || n.Size != uint64(len(n.Target))) {
 			c.inodef(ino, "has a target of %d bytes and the size %d", len(n.Target), n.Size)
 		}
-		if n.Nlink == 0 && n.Type != cluster.TypeRegular {
+		if n.links() == 0 && n.Type != cluster.TypeRegular {
 			c.inodef(ino, "has no link and is not a regular file: it should be gone")
 		}
 		if n.Size > cluster.MaxFileSize {
 			c.inodef(ino, "has the size %d", n.Size)
 		}
-		if n.Nlink == 0 != c.isUnlinked(ino) {
+		if n.Hidden > 0 && !hasAside(c.Reader, ino) {
+			c.inodef(ino, "counts %d hidden names, but has none", n.Hidden)
+		}
+		if unlinked := n.Nlink == 0 && n.Type == cluster.TypeRegular; unlinked != c.isUnlinked(ino) {
 			c.inodef(ino, "has %d links, and is on the unlinked list: %v", n.Nlink, c.isUnlinked(ino))
 		}
 	})

@@ -114,6 +114,8 @@ type Rename struct {
 	Aside   bool
 	Machine string
 	Opened  bool
+	// Counted lets the Aside count as a link. Without it, only a regular file can have an Aside, and only one.
+	Counted bool
 }
 
 // A RenameResult is what Rename returns.

@@ -22,11 +22,14 @@ const hasACL = 0x80
 // hasKept in an encoded file type says that Attr.Kept follows, after any ACL.
 const hasKept = 0x40
 
+// hasHidden in an encoded file type says that Attr.Hidden follows those.
+const hasHidden = 0x20
+
 func appendAttr(dst []byte, a *cluster.Attr) []byte {
 	dst = codec.AppendUvarint(dst, uint64(a.Ino))
 	dst = codec.AppendUint32(dst, a.Gen)
 	kind := len(dst)
-	dst = append(dst, byte(a.Type)&^(hasACL|hasKept))
+	dst = append(dst, byte(a.Type)&^(hasACL|hasKept|hasHidden))
 	if a.ACL != "" {
 		dst[kind] |= hasACL
 		dst = codec.AppendString(dst, string(a.ACL))
@@ -34,6 +37,10 @@ func appendAttr(dst []byte, a *cluster.Attr) []byte {
 	if a.Kept.Writer != 0 {
 		dst[kind] |= hasKept
 		dst = appendUvarints(dst, uint64(a.Kept.Writer), a.Kept.Change)
+	}
+	if a.Hidden != 0 {
+		dst[kind] |= hasHidden
+		dst = codec.AppendUint16(dst, a.Hidden)
 	}
 	dst = codec.AppendUvarint(dst, uint64(a.Mode))
 	dst = codec.AppendUvarint(dst, uint64(a.Nlink))
@@ -56,7 +63,7 @@ func decodeAttr(d *codec.Dec, a *cluster.Attr) {
 	a.Ino = cluster.Ino(d.Uvarint())
 	a.Gen = d.Uint32()
 	kind := d.Uint8()
-	a.Type, a.ACL, a.Kept = cluster.FileType(kind&^(hasACL|hasKept)), "", cluster.Kept{}
+	a.Type, a.ACL, a.Kept, a.Hidden = cluster.FileType(kind&^(hasACL|hasKept|hasHidden)), "", cluster.Kept{}, 0
 	if kind&hasACL != 0 {
 		if a.ACL = cluster.ACL(d.String(acl.MaxSize)); a.ACL == "" {
 			d.Fail()
@@ -65,6 +72,11 @@ func decodeAttr(d *codec.Dec, a *cluster.Attr) {
 	if kind&hasKept != 0 {
 		a.Kept = cluster.Kept{Writer: cluster.WriterID(d.Uvarint32()), Change: d.Uvarint()}
 		if a.Kept.Writer == 0 {
+			d.Fail()
+		}
+	}
+	if kind&hasHidden != 0 {
+		if a.Hidden = d.Uint16(); a.Hidden == 0 {
 			d.Fail()
 		}
 	}

@@ -126,7 +126,9 @@ func (u *Update) AppendTo(dst []byte) []byte {
 		}
 		return dst
 	case u.Kind == UpdateInode:
-		dst = appendAttr(dst, &u.Attr)
+		attr := u.Attr
+		attr.Hidden = 0 // backups omit hidden names
+		dst = appendAttr(dst, &attr)
 	case u.Kind == UpdateEntry:
 		dst = codec.AppendUvarint(dst, uint64(u.Child))
 	}

@@ -217,7 +217,7 @@ func (c Rename) AppendTo(dst []byte) []byte {
 	dst = codec.AppendString(dst, c.ToName)
 	dst = optionDated.appendIf(dst, c.Dated)
 	if c.Aside {
-		dst = codec.AppendBool(codec.AppendString(append(dst, byte(optionAside)), c.Machine), c.Opened)
+		dst = appendFlags(codec.AppendString(append(dst, byte(optionAside)), c.Machine), c.Opened, c.Counted)
 	}
 	return dst
 }
@@ -230,7 +230,8 @@ func (c *Rename) decode(d *codec.Dec) {
 	c.ToName = d.String(maxString)
 	c.Dated = optionDated.take(d)
 	if c.Aside = optionAside.take(d); c.Aside {
-		c.Machine, c.Opened = d.String(maxString), d.Bool()
+		c.Machine = d.String(maxString)
+		c.Opened, c.Counted = decodeFlags(d)
 	}
 }
 

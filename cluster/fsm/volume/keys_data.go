@@ -89,7 +89,7 @@ const (
 	unlinkedReady  byte = 1
 	unlinkedCursor byte = 2 // not a list: the key of the reapCursor
 	unlinkedStale  byte = 3
-	unlinkedAside  byte = 4 // the value is an Aside
+	unlinkedAside  byte = 4 // the value is the file's Asides
 )
 
 func appendUnlinkedBound(dst []byte, list byte) []byte {

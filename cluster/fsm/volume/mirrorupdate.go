@@ -223,7 +223,7 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	}
 	if reused {
 		dropXattrs(tx, n.Ino)
-		n.XattrNames, n.XattrBytes = 0, 0
+		n.XattrNames, n.XattrBytes, n.Hidden = 0, 0, 0
 		deleteIfStored(tx, asideKey(n.Ino))
 		deleteUnlinked(tx, unlinkedHeld, n.Ino)
 		deleteUnlinked(tx, unlinkedReady, n.Ino)
@@ -238,11 +238,11 @@ func (u *Update) setInode(tx *fsm.Tx, n *inode, exists bool) (done bool, _ clust
 	if is := IsTrash(&u.Attr); (is || IsTrash(&n.Attr)) && level6Rules(tx) { // older replicas keep no trashKey
 		noteTrash(tx, u.Ino, is)
 	}
-	class, used := n.Class, n.Used
+	class, used, hidden := n.Class, n.Used, n.Hidden
 	class = (FieldConsistency | FieldReadAhead | FieldOldVersions).Merge(class, u.Attr.Class)
 	emitPermissions(tx, &n.Attr, &u.Attr)
 	n.Attr, n.Target = u.Attr, u.Value
-	n.Ino, n.Class, n.Used = u.Ino, class, used
+	n.Ino, n.Class, n.Used, n.Hidden = u.Ino, class, used, hidden
 	switch {
 	case !u.WholeClass:
 	case n.Type == cluster.TypeRegular:

@@ -20,7 +20,7 @@ import (
 //	0                 the first entry that is not indexed yet; empty if there is none
 //	0 MaxUint64       exists while the index keeps no ancestors
 //	ino dir cookie    an entry
-//	ino MaxUint64     the ancestors of the last entry that a regular file has lost, innermost first
+//	ino MaxUint64     the ancestors of the last entry that a regular or hidden file has lost, innermost first
 //
 // The ancestors locate a file that is open but unlinked, also if its directory is removed too. They are
 // two of the three writes that the index adds to a removal, and the access log does not need them.
@@ -127,7 +127,7 @@ func indexEntry(tx *fsm.Tx, dir cluster.Ino, e *Dirent) {
 	}
 	if old, _ := getSlot(tx, dir, e.Cookie); old.Ino != 0 && old.Ino != e.Ino && old.Type != cluster.TypeDirectory {
 		tx.Delete(parentKey(old.Ino, dir, e.Cookie))
-		if old.Type == cluster.TypeRegular && !hasNamesOnly(tx) {
+		if (old.Type == cluster.TypeRegular || hasAside(tx, old.Ino)) && !hasNamesOnly(tx) {
 			ancestors, removed := formerAncestors(tx, dir, old.Ino)
 			if !removed {
 				ancestors = appendAncestors(nil, tx, dir)

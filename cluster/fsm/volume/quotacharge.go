@@ -24,7 +24,7 @@ type quotaMark struct {
 
 // nameless reports whether clients can reach n only through a handle.
 func (n *inode) nameless() bool {
-	return uint64(n.Nlink) <= n.quota.binned || n.Type == cluster.TypeDirectory && n.quota.binned > 0
+	return n.links() <= n.quota.binned || n.Type == cluster.TypeDirectory && n.quota.binned > 0
 }
 
 // setBinned stores n with a new count of its names in bins, and queues its entries. It enforces no limits.

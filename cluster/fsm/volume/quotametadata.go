@@ -48,8 +48,8 @@ func (v View) MetadataCounted() bool { return metadataPosition(v.Reader) == meta
 // metadataBytes returns the size of n's metadata, as quotas count it.
 func (n *inode) metadataBytes() uint64 {
 	size := uint64(n.XattrNames) + uint64(n.XattrBytes) + uint64(max(len(n.Target)-freeTarget, 0))
-	if n.Type != cluster.TypeDirectory && n.Nlink > freeNames {
-		size += uint64(n.Nlink-freeNames) * nameBytes
+	if n.Type != cluster.TypeDirectory && n.links() > freeNames {
+		size += (n.links() - freeNames) * nameBytes
 	}
 	return size
 }

@@ -101,14 +101,14 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 	if _, ok := findDirent(tx, &rec, dir.Ino, c.Name); ok {
 		return dst, cluster.EEXIST
 	}
-	_, isAside := View{Reader: tx}.AsideAt(dir.Ino, c.Name)
+	aside, isAside := View{Reader: tx}.AsideAt(dir.Ino, c.Name, c.Cred.UID)
 	reveals := isAside && AsideIno(c.Name) == n.Ino
 	switch {
 	case !acl.MayAdd(&dir.Attr, &c.Cred, n.Type):
 		return dst, cluster.EACCES
 	case n.Type == cluster.TypeDirectory:
 		return dst, cluster.EISDIR
-	case n.Nlink == 0 && !reveals:
+	case n.links() == 0 && !reveals:
 		// An unlinked file is waiting to be reaped, and cannot get a name again.
 		return dst, cluster.ENOENT
 	case n.Nlink >= maxLinks:
@@ -120,9 +120,11 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 		return dst, errno
 	}
 	if reveals {
-		tx.Delete(asideKey(n.Ino))
-		deleteUnlinked(tx, unlinkedHeld, n.Ino)
+		n.dropAside(tx, aside)
 		n.overQuota = true // the space is already taken
+	}
+	if reveals || n.Nlink == 0 {
+		deleteUnlinked(tx, unlinkedHeld, n.Ino)
 	}
 	n.Nlink++
 	n.touch(tx)
@@ -138,8 +140,8 @@ func applyLink(tx *fsm.Tx, _ *fsm.Envelope, c *Link, dst []byte) ([]byte, cluste
 
 func applyRemove(tx *fsm.Tx, _ *fsm.Envelope, c *Remove, dst []byte) ([]byte, cluster.Errno) {
 	// The directory may be gone, so the user's right is that of the earlier removal.
-	if a, ok := (View{Reader: tx}).AsideAt(c.Dir, c.Name); ok && a.UID == c.Cred.UID && !c.OnlyDirectory {
-		return removeAside(tx, c).AppendTo(dst), cluster.OK
+	if a, ok := (View{Reader: tx}).AsideAt(c.Dir, c.Name, c.Cred.UID); ok && a.UID == c.Cred.UID && !c.OnlyDirectory {
+		return removeAside(tx, c, a).AppendTo(dst), cluster.OK
 	}
 	rec, ok := loadRecord(tx)
 	if !ok {
@@ -196,13 +198,21 @@ func dropName(tx *fsm.Tx, n *inode) cluster.Errno {
 		return cluster.OK
 	}
 	n.Nlink--
-	if n.Nlink == 0 && n.Type != cluster.TypeRegular {
-		dropInode(tx, n.Ino)
-		return cluster.OK
-	}
-	storeInode(tx, n)
-	if n.Nlink == 0 {
+	n.storeOrDrop(tx)
+	if n.Nlink == 0 && n.Type == cluster.TypeRegular {
 		return unlink(tx, &n.Attr)
 	}
 	return cluster.OK
+}
+
+// links counts the names of n, including the hidden ones.
+func (n *inode) links() uint64 { return uint64(n.Nlink) + uint64(n.Hidden) }
+
+// storeOrDrop stores n, which has lost a link, or deletes it if that was the last and it is not a regular file.
+func (n *inode) storeOrDrop(tx *fsm.Tx) {
+	if n.links() == 0 && n.Type != cluster.TypeRegular {
+		dropInode(tx, n.Ino)
+	} else {
+		storeInode(tx, n)
+	}
 }

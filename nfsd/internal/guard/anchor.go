@@ -38,6 +38,9 @@ func (v *View) anchor(r *vfs.Request, h Handle, in volumeGrants) (vfs.File, erro
 	return h.File, nil
 }
 
+// Host returns the caller's address.
+func (v *View) Host() string { return v.host }
+
 // ForRemoval returns the handle with which to Enter a directory in order to remove name from it. A volume.Aside
 // outlasts its directory, whose location is then unknown. So the export of the file becomes the Scope.
 func (v *View) ForRemoval(r *vfs.Request, dir Handle, name string) Handle {

@@ -1,10 +1,12 @@
 package nfs3
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/hawserfs/hawser/cluster"
 	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/testutil/testtier"
 	"github.com/hawserfs/hawser/nfsd/client"
@@ -41,7 +43,7 @@ func (x *asideFile) await(what string, done func() bool) {
 // renameAside renames the file over NFSv3, and waits until only its Aside keeps it.
 func (x *asideFile) renameAside() {
 	x.ok(procRename, x.dir, "f", x.dir, x.name)
-	x.await("the release of the file", func() bool { return len(x.view.UnopenedAsides()) == 1 })
+	x.await("the release of the file", func() bool { return !x.view.MayBeOpen(x.ino) })
 }
 
 func (x *asideFile) isListed() bool {
@@ -93,8 +95,7 @@ func (x *asideFile) pass(d time.Duration) {
 	x.ok(procRename, x.root, "witness", x.root, name)
 	x.group.clock.Add(int64(d))
 	x.await("a round of the job", func() bool {
-		_, hidden := x.view.Aside(witness)
-		return !hidden
+		return len(x.view.Asides(witness)) == 0
 	})
 }
 
@@ -152,7 +153,7 @@ func TestAsideOutlastsOpenOfOtherClient(t *testing.T) {
 	x.ok(procRename, x.dir, "f", x.dir, x.name)
 	x.ok(procRmdir, x.root, "d")
 	x.must(open.Close(t.Context()))
-	x.await("the release of the file", func() bool { return len(x.view.UnopenedAsides()) == 1 || x.isFreed() })
+	x.await("the release of the file", func() bool { return !x.view.MayBeOpen(x.ino) })
 	x.pass(day)
 	x.want(0, x.read(x.file))
 }
@@ -177,33 +178,59 @@ func TestAsideBelongsToOneServer(t *testing.T) {
 	equal(x, "OPEN succeeds at another server", opens(), false)
 }
 
-// TestAsideBelongsToItsMachine checks that the file is removed for every other client, and that
-// its name becomes visible once the open has ended without a REMOVE.
-func TestAsideBelongsToItsMachine(t *testing.T) {
-	x, ctx := newAsideFile(t), t.Context()
-	owner := x.mountWith(client.Options{Slots: 4, Owner: []byte("owner")})
-	other := x.mountWith(client.Options{Slots: 4, Owner: []byte("other")})
-	dir, err := owner.Walk(ctx, "main/d")
-	x.must(err)
-	fh, err := owner.Walk(ctx, "main/d/f")
-	x.must(err)
-	open, _, err := owner.Open(ctx, dir, "f", &client.OpenHow{Access: proto.ShareAccessBoth})
-	x.must(err)
-	_, _, err = owner.Rename(ctx, dir, "f", dir, x.name)
-	x.must(err)
-	equal(x, "listed", x.isListed(), false)
-	for c, links := range map[*client.Client]uint32{owner: 1, other: 0} {
-		a, err := c.Getattr(ctx, fh, proto.AttrNumlinks)
+// TestAsideOnOtherMachine checks that another client sees the link, unless the file is a lock file, and that its cached
+// name reaches the file in neither case. The name becomes visible once the open has ended without a REMOVE.
+func TestAsideOnOtherMachine(t *testing.T) {
+	for lock, othersLinks := range map[uint32]uint32{proto.ReadLt: 1, proto.WriteLt: 0} {
+		x, ctx := newAsideFile(t), t.Context()
+		owner := x.mountWith(client.Options{Slots: 4, Owner: []byte("owner")})
+		other := x.mountWith(client.Options{Slots: 4, Owner: []byte("other")})
+		dir, err := owner.Walk(ctx, "main/d")
 		x.must(err)
-		equal(x, "links", a.Numlinks, links)
-		again, _, err := c.OpenFH(ctx, fh, proto.ShareAccessRead)
-		equal(x, "OPEN by handle succeeds", err == nil, c == owner)
-		if err == nil {
-			x.must(again.Close(ctx))
+		open := x.open(owner)
+		x.must(open.Lock(ctx, "holder", client.Range{Type: lock, Length: 1}))
+		x.renameAsideBy(owner)
+		x.must(open.Unlock(ctx, "holder", client.Range{Type: lock, Length: 1}))
+		equal(x, "listed", x.isListed(), false)
+		equal(x, "links over NFSv3", x.attr(x.file).nlink, othersLinks)
+		for c, links := range map[*client.Client]uint32{owner: 1, other: othersLinks} {
+			a, err := c.Getattr(ctx, open.FH(), proto.AttrNumlinks)
+			x.must(err)
+			equal(x, "links", a.Numlinks, links)
+			again, _, err := c.OpenFH(ctx, open.FH(), proto.ShareAccessRead)
+			equal(x, "OPEN by handle succeeds", err == nil, c == owner)
+			if err == nil {
+				x.must(again.Close(ctx))
+			}
+			err = c.Setattr(ctx, open.FH(), client.Stateid{}, &client.SetAttr{Mode: new(uint32(0o666))})
+			equal(x, "SETATTR succeeds", err == nil, c == owner)
 		}
+		_, err = other.Link(ctx, open.FH(), dir, "again")
+		equal(x, "LINK is refused", errors.Is(err, proto.ErrStale), true)
+		x.must(open.Close(ctx))
+		x.await("the name's return", x.isListed)
 	}
-	x.must(open.Close(ctx))
-	x.await("the name's return", x.isListed)
+}
+
+// TestNFS40HidesNoName covers a client that needs the directory and the name to open the file again.
+func TestNFS40HidesNoName(t *testing.T) {
+	x := newAsideFile(t)
+	x.renameAsideBy(x.mountWith(client.Options{V40: true}))
+	equal(x, "listed", x.isListed(), true)
+}
+
+// TestAsideDuringUpgrade expects what release 0.8 stores, so that the cluster can return to it.
+func TestAsideDuringUpgrade(t *testing.T) {
+	x := newAsideFile(t)
+	x.level = cluster.Level11
+	x.failOver()
+	x.ok(procRename, x.dir, "f", x.dir, x.name)
+	equal(x, "the record", x.view.Asides(x.ino)[0], volume.Aside{Dir: x.rig.file(x.dir).Ino, Name: x.name, Machine: "0 "})
+	x.level = cluster.Level12
+	x.failOver()
+	equal(x, "links", x.attr(x.file).nlink, 1)
+	x.ok(procRemove, x.dir, x.name)
+	equal(x, "hidden names", len(x.view.Asides(x.ino)), 0)
 }
 
 // TestAsideEndsInExportedSubdirectory removes the name after its directory, whose handle then leads to no export.

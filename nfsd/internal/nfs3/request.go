@@ -157,6 +157,7 @@ func (r *request) prepare() error {
 	r.user = user
 	r.req.Reset(r.call.Context(), user)
 	r.req.SetTrace(r.call.Trace)
+	r.req.SetHost(r.view.Host())
 	err := r.enter(&r.obj, r.args.handle)
 	r.req.SetUnopened(r.obj.File, 0) // NFSv3 has no opens
 	if err == nil {

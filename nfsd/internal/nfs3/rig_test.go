@@ -103,6 +103,7 @@ type rig struct {
 	// These are for the next front-end.
 	jobsEvery time.Duration      // 0: an hour
 	identity  cluster.IdentityID // 0: 1
+	level     cluster.Level      // 0: the newest
 
 	epoch uint32
 	fs    *vfs.System
@@ -161,6 +162,8 @@ func (r *rig) failOver() {
 	cfg := lonenode.Config(noStores{}, noStores{})
 	cfg.FrontEnd, cfg.Now, cfg.Nonce = frontEnd{noLease: &r.noLease}, g.now, func() uint64 { return uint64(g.now()) }
 	cfg.CacheBytes, cfg.TouchEvery, cfg.ReleaseEvery = 1<<20, cmp.Or(r.jobsEvery, time.Hour), cmp.Or(r.jobsEvery, time.Hour)
+	level := cmp.Or(r.level, cluster.NewestLevel)
+	cfg.Level = func() cluster.Level { return level }
 	fs, err := vfs.New(cfg)
 	r.must(err)
 	if r.fs != nil {

@@ -43,6 +43,7 @@ var subcommands = map[string]struct {
 	"halves": {"DIR SUBDIR,... RANK MILLISECONDS: write and close one half of each new file, and verify the other rank's; print the files", 4, func(a []string) error {
 		return halves(a[0], strings.Split(a[1], ","), number(a[2]), time.Duration(number(a[3]))*time.Millisecond)
 	}},
+	"calls":    {"HOST:PORT: make the system calls that connections ask for", 1, func(a []string) error { return serveCalls(a[0]) }},
 	"relay":    {"HOST:PORT NEXT,...: echo one connection's messages, each after one of the next relays has", 2, func(a []string) error { return relay(a[0], a[1]) }},
 	"serial":   {"DIR OPERATION COUNT: mkdir, create, read, rename, unlink or statfs in one thread; print the operations per second", 3, func(a []string) error { return serial(a[0], a[1], number(a[2])) }},
 	"mmap":     {"FILE: write a file through a shared mapping", 1, func(a []string) error { return mapped(a[0]) }},

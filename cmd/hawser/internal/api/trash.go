@@ -29,10 +29,18 @@ type Removal struct {
 	Origin FilePath `json:"origin,omitzero"`
 	// Automatic means that it holds what a migration or a rule has deleted below the path.
 	Automatic bool `json:"automatic,omitempty"`
+	// InUse means that the path is a hidden name, which a client removes when it no longer uses the file. There is no undo.
+	InUse *FileUser `json:"in_use,omitempty"`
 	// Restored is how many of those entries an undo has brought back.
 	Restored uint64 `json:"restored,omitempty"`
 	// EndedSeals is how many seals of users RemoveTree has ended. An undo does not bring them back.
 	EndedSeals int `json:"ended_seals,omitempty"`
+}
+
+// A FileUser has removed a file that is still in use on their machine.
+type FileUser struct {
+	UID     uint32 `json:"uid"`
+	Machine string `json:"machine"` // the name that an NFSv4 client gives itself, or the address of an NFSv3 client
 }
 
 // A RemovalSize is the size of a removal before freeing. A file's bytes are divided among its hard links.

@@ -96,7 +96,9 @@ func lossOfUndo(_ context.Context, c *call) []string {
 
 func rmList() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [PATH]", Short: "List the removed trees that are not freed yet", Args: cobra.MaximumNArgs(1),
+		Use: "list [PATH]", Short: "List the removed trees that are not freed yet, and the removed files in use", Args: cobra.MaximumNArgs(1),
+		Long: "A file that a client has removed while using it appears under its hidden name, .nfsXXXX.\n" +
+			"If its directory is gone, it appears in the nearest one above.",
 		Example: "  hawser rm list\n  hawser rm list /scratch",
 	}
 	return report(cmd, shortTimeout, func(ctx context.Context, c *call) ([]api.Removal, error) {
@@ -110,6 +112,9 @@ func rmList() *cobra.Command {
 			}
 			if r.Automatic {
 				state = "automatic deletions; " + state
+			}
+			if r.InUse != nil {
+				state = fmt.Sprintf("in use by user %d on %q, removed %s", r.InUse.UID, r.InUse.Machine, humanize.Time(r.Removed))
 			}
 			size := "-\t-"
 			if r.Size != nil {
@@ -149,6 +154,7 @@ func rmUndo() *cobra.Command {
 func rmFree() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "free PATH", Short: "Free a removed tree now, so that its removal can no longer be undone", Args: cobra.ExactArgs(1),
+		Long:    "PATH can also be a hidden name from `hawser rm list`. A program that still uses that file can then get ESTALE.",
 		Example: "  hawser rm free /scratch/run1",
 	}
 	id := cmd.Flags().String("id", "", removalIDHelp)

@@ -213,7 +213,7 @@ func (r *Returning) queuedBytes(ctx context.Context, v *member.Volume, oldest cl
 
 // isOpen reports whether a removed file has a recorded open, or a client has renamed it aside.
 func isOpen(view volume.View, ino cluster.Ino) (open bool) {
-	_, open = view.Aside(ino)
+	open = len(view.Asides(ino)) > 0
 	view.States(ino, func(*volume.State) bool {
 		open = true
 		return false

@@ -1,8 +1,10 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -243,8 +245,17 @@ func describeRemoval(v *member.Volume, r *volume.Removal) api.Removal {
 	return described
 }
 
+func describeAside(v *member.Volume, a *volume.ListedAside) api.Removal {
+	name := "/" + v.Name() + a.Path
+	return api.Removal{
+		FilePath: api.NewFilePath(name), Origin: api.NewFilePath(path.Dir(name)), ID: fmt.Sprint(uint64(a.Dir), a.Name),
+		Removed: time.Unix(0, int64(cmp.Or(a.Since, a.File.Ctime))), Size: &api.RemovalSize{Files: 1, Bytes: a.File.Used},
+		InUse: &api.FileUser{UID: a.UID, Machine: a.Owner()},
+	}
+}
+
 // Removals lists the removals at and below a path and the bins that hold it, or all if it is
-// empty. Each volume's oldest is first.
+// empty. Each volume's oldest is first, and its hidden names are last.
 func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Removal, error) {
 	volumes, prefix := liveVolumes(svc.member), strings.TrimSuffix(path.Clean("/"+name), "/")+"/"
 	if _, err := svc.member.RegistryAt(ctx); err != nil {
@@ -270,6 +281,9 @@ func (svc *trashService) Removals(ctx context.Context, name string) ([]api.Remov
 				list = append(list, described)
 			}
 		}
+		for _, a := range v.View().AsidesBelow(strings.TrimSuffix(strings.TrimPrefix(prefix, "/"+v.Name()), "/")) {
+			list = append(list, describeAside(v, &a))
+		}
 	}
 	return list, nil
 }
@@ -292,7 +306,7 @@ func (svc *trashService) findRemovals(ctx context.Context, req api.RemovalReques
 		}
 	}
 	if len(found) == 0 {
-		return nil, nil, cluster.ENOENT.Errorf("there is no such removal of %q, or it is freed: see `hawser rm list`", req.Exact())
+		return v, nil, cluster.ENOENT.Errorf("there is no such removal of %q, or it is freed: see `hawser rm list`", req.Exact())
 	}
 	return v, found, nil
 }
@@ -398,8 +412,18 @@ func (svc *trashService) MoveTree(ctx context.Context, req api.MoveTreeRequest) 
 }
 
 // FreeRemoval ends the time in which a removal can be undone. The volume's leader then frees it.
+// It also ends a hidden name.
 func (svc *trashService) FreeRemoval(ctx context.Context, req api.RemovalRequest) (api.Removal, error) {
 	v, found, err := svc.findRemovals(ctx, req, false)
+	if v != nil && len(found) == 0 {
+		_, rest := splitVolume(req.Exact())
+		for _, a := range v.View().AsidesBelow("/" + rest) {
+			if r := describeAside(v, &a); a.Path == "/"+rest && (req.ID == "" || req.ID == r.ID) {
+				r.Freeing = true
+				return r, v.Commit(ctx, volume.Remove{Cred: cluster.Cred{UID: a.UID}, Dir: a.Dir, Name: a.Name})
+			}
+		}
+	}
 	if err != nil {
 		return api.Removal{}, err
 	}

@@ -1,8 +1,12 @@
 package selfservice
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/hawserfs/hawser/cluster"
@@ -40,6 +44,8 @@ func (s *Service) Report(ctx context.Context, call vfs.ControlCall) ([]byte, err
 		compute = (*subject).scan
 	case vfs.ReportStatus:
 		l, compute = glances, (*subject).status
+	case vfs.ReportRemoved:
+		l, compute = glances, (*subject).removed
 	case vfs.ReportWarm:
 		l, compute = warmUps, (*subject).warm
 	case vfs.ReportCancelWarm:
@@ -113,6 +119,28 @@ func (x *subject) scan(ctx context.Context) (text, error) {
 	t.addCount("snapshot_bytes", found.Snapshots)
 	t.add("purge_next", found.purgeNext())
 	return t, err
+}
+
+// removed counts the hidden names that the user has made or whose files they own, and lists the largest files that fit.
+func (x *subject) removed(context.Context) (t text, _ error) {
+	v := x.volume.View()
+	top, err := pathOf(v, x.dir.Ino)
+	if err != nil {
+		return nil, err
+	}
+	list := slices.DeleteFunc(v.AsidesBelow(top), func(a volume.ListedAside) bool { return a.UID != x.user.UID && a.File.UID != x.user.UID })
+	slices.SortStableFunc(list, func(a, b volume.ListedAside) int { return cmp.Compare(b.File.Used, a.File.Used) })
+	t.addCount("uid", uint64(x.user.UID))
+	t.addCount("files", uint64(len(list)))
+	for _, a := range list {
+		since := time.Unix(0, int64(cmp.Or(a.Since, a.File.Ctime))).UTC().Format(time.RFC3339)
+		line := fmt.Sprintf("file %q %d %s %q", strings.TrimPrefix(a.Path, top+"/"), a.File.Used, since, a.Owner())
+		if len(strings.Join(t, "\n")+"\n"+line+"\n") > vfs.ReportRemoved.Size() {
+			break
+		}
+		t = append(t, line)
+	}
+	return t, nil
 }
 
 // rules returns the rules that reach the tree, or nil if the volume has none.

@@ -23,6 +23,7 @@ import (
 	"github.com/hawserfs/hawser/cmd/hawser/internal/api"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/listing"
 	"github.com/hawserfs/hawser/cmd/hawser/internal/observe/logging"
+	"github.com/hawserfs/hawser/internal/problem"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -75,6 +76,7 @@ func golden(t *testing.T, name, text string) {
 // sample is the status of a cluster that is not all well.
 func sample() api.Status {
 	hour := time.Now().Add(-time.Hour - time.Second)
+	problems := problem.List{problem.NodeDown.New("n2", "node n2 is down since yesterday"), problem.NoLeader.New("1", "group 1 has no leader")}
 	return api.Status{Version: "v1.2", Serving: []string{"10.0.0.1:2049"}, Cluster: member.Status{
 		Self: "n1", Member: true, UUID: "00ff", Name: "lab",
 		Nodes: []member.NodeStatus{
@@ -92,7 +94,7 @@ func sample() api.Status {
 		Volumes: []member.VolumeStatus{
 			{ID: 1, Name: "main", Consistency: "strict", Copies: 2, Files: 7, Bytes: 5 << 20, Sets: member.SetsStatus{Healthy: 3, Degraded: 1, Reduced: 1}},
 		},
-		Problems: []string{"node n2 is down since yesterday", "group 1 has no leader"},
+		Problems: problems.Texts(), Details: problems,
 		Identities: []member.IdentityStatus{
 			{ID: 1, Home: "n1", Node: "n1", State: "serving", Since: hour, Clients: 3},
 			{ID: 2, Address: "10.0.0.50/24", Node: "n1", State: "serving", Since: hour, Clients: 12},
@@ -114,7 +116,7 @@ func TestStatusText(t *testing.T) {
 	}
 	st := sample()
 	golden(t, "status.txt", text(st))
-	st.Cluster.Problems, st.Serving, st.Cluster.Identities = nil, nil, nil
+	st.Cluster.Problems, st.Cluster.Details, st.Serving, st.Cluster.Identities = nil, nil, nil, nil
 	golden(t, "status-well.txt", text(st))
 	golden(t, "status-new.txt", text(api.Status{Version: "v1.2", Cluster: member.Status{Self: "n1"}}))
 }

@@ -143,11 +143,17 @@ type fixedStatus struct {
 
 func (f fixedStatus) Status(context.Context) (api.Status, error) { return f.status, nil }
 
+// degradedSample has only the first problem of sample, which is no outage.
+func degradedSample() api.Status {
+	st := sample()
+	st.Cluster.Problems, st.Cluster.Details = st.Cluster.Problems[:1], st.Cluster.Details[:1]
+	return st
+}
+
 func TestHealthExit(t *testing.T) {
-	degraded := sample()
-	degraded.Cluster.Groups, degraded.Cluster.Identities = nil, nil
+	degraded := degradedSample()
 	healthy := degraded
-	healthy.Cluster.Problems = nil
+	healthy.Cluster.Problems, healthy.Cluster.Details = nil, nil
 	for _, x := range []struct {
 		socket, prefix string
 		want           error
@@ -166,8 +172,7 @@ func TestHealthExit(t *testing.T) {
 // TestHealthWithInvalidConfig checks that a mistake in the file of a running server is not reported as
 // an outage, and that it still stops a command that changes something.
 func TestHealthWithInvalidConfig(t *testing.T) {
-	degraded := sample()
-	degraded.Cluster.Groups, degraded.Cluster.Identities = nil, nil
+	degraded := degradedSample()
 	socket := serveAdmin(t, fixedStatus{&fake{}, degraded})
 	data, file := t.TempDir(), filepath.Join(t.TempDir(), "hawser.yaml")
 	if err := os.Symlink(socket, filepath.Join(data, "admin.sock")); err != nil {

@@ -1,7 +1,5 @@
 package exports
 
-import ()
-
 // RDMAAccess says whether a rule admits clients over RDMA.
 //
 // An RDMA client's port is chosen by its connection manager and proves nothing, so such a client cannot

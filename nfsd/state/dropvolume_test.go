@@ -186,4 +186,3 @@ func TestSnapshotLocksAreCounted(t *testing.T) {
 		t.Errorf("got %d locks in the volume and %d in another, want 1 and 0", own, other)
 	}
 }
-

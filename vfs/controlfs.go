@@ -29,7 +29,7 @@ const (
 	ReportScan   Report = "scan"
 	ReportStatus Report = "status"
 	ReportWarm   Report = "warm"
-	// ReportRemoved lists the reader's hidden names in the tree.
+	// ReportRemoved lists the hidden names in the tree.
 	ReportRemoved Report = "removed"
 	// ReportCancelWarm ends the reader's warm-ups of the tree. It is a report, so that it works on a read-only mount.
 	ReportCancelWarm Report = "cancel-warm"
@@ -87,7 +87,7 @@ type ControlCall struct {
 // and this node's replica has every change that preceded the call.
 type Controller interface {
 	// Report returns the Size bytes of the Report that call names. It fails with EAGAIN if the client must ask again.
-	// The users of a client share its cache, so a text that depends on who asks can reach another who reads at that moment.
+	// The users of a client share its cache, so the text must not depend on who asks.
 	Report(ctx context.Context, call ControlCall) ([]byte, error)
 	// Change passes cmd to commit, unless it refuses it. cmd is a volume.SetClass, a volume.BeginUnseal,
 	// or a volume.BeginSeal whose Path it must fill in.

@@ -31,10 +31,12 @@ func TestRemovedFilesInUse(t *testing.T) {
 		_, _, err = user.Rename(ctx, job, "tmp", job, names[len(names)-1])
 		succeed(t, err)
 	}
+	// The users of a machine share its cache, so each gets the same text, which names nothing in a subdirectory.
+	for _, reader := range []mountUser{user, colleague} {
+		reader.expect(dir+"/.hawser/removed", "files file below", `2  "job" 3000`)
+	}
 	succeed(t, user.rmdir(dir+"/job"))
-	user.expect(dir+"/.hawser/removed", "uid files", "1001 2")
-	colleague.expect(dir+"/.hawser/removed", "uid files file", "1002 0 ")
-	if last := user.report(dir+"/.hawser/removed", "file"); !strings.HasPrefix(last, fmt.Sprintf("%q 1000 ", names[1])) || !strings.HasSuffix(last, `"gpu7"`) {
+	if last := user.report(dir+"/.hawser/removed", "file"); !strings.HasPrefix(last, fmt.Sprintf("%q 1000 ", names[1])) || !strings.HasSuffix(last, ` 1001 "gpu7"`) {
 		t.Errorf("the report ends with %s", last)
 	}
 	wantStatus(t, "another user's removal", colleague.rmdir(dir+"/"+names[1]), proto.ErrNoent)

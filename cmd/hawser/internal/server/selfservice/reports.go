@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -121,20 +122,33 @@ func (x *subject) scan(ctx context.Context) (text, error) {
 	return t, err
 }
 
-// removed counts the hidden names that the user has made or whose files they own, and lists the largest files that fit.
+// removed counts the hidden names in the tree. It lists those in the directory itself, and then the bytes of the others
+// for each subdirectory, as far as they fit. So it names nothing in a directory that the reader may be unable to list.
 func (x *subject) removed(context.Context) (t text, _ error) {
 	v := x.volume.View()
 	top, err := pathOf(v, x.dir.Ino)
 	if err != nil {
 		return nil, err
 	}
-	list := slices.DeleteFunc(v.AsidesBelow(top), func(a volume.ListedAside) bool { return a.UID != x.user.UID && a.File.UID != x.user.UID })
+	list := v.AsidesBelow(top)
 	slices.SortStableFunc(list, func(a, b volume.ListedAside) int { return cmp.Compare(b.File.Used, a.File.Used) })
-	t.addCount("uid", uint64(x.user.UID))
-	t.addCount("files", uint64(len(list)))
+	var lines []string
+	below := map[string]uint64{}
 	for _, a := range list {
+		name, _, deeper := strings.Cut(strings.TrimPrefix(a.Path, top+"/"), "/")
+		if deeper {
+			below[name] += a.File.Used
+			continue
+		}
 		since := time.Unix(0, int64(cmp.Or(a.Since, a.File.Ctime))).UTC().Format(time.RFC3339)
-		line := fmt.Sprintf("file %q %d %s %q", strings.TrimPrefix(a.Path, top+"/"), a.File.Used, since, a.Owner())
+		lines = append(lines, fmt.Sprintf("file %q %d %s %d %q", name, a.File.Used, since, a.UID, a.Owner()))
+	}
+	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(below[b], below[a]), cmp.Compare(a, b)) }
+	for _, name := range slices.SortedFunc(maps.Keys(below), largestFirst) {
+		lines = append(lines, fmt.Sprintf("below %q %d", name, below[name]))
+	}
+	t.addCount("files", uint64(len(list)))
+	for _, line := range lines {
 		if len(strings.Join(t, "\n")+"\n"+line+"\n") > vfs.ReportRemoved.Size() {
 			break
 		}

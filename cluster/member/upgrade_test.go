@@ -96,7 +96,7 @@ func TestLevelOfNewCluster(t *testing.T) {
 }
 
 func TestLevelSurvivesRecovery(t *testing.T) {
-	for _, c := range []struct{ group, node cluster.Level }{{10, 10}, {11, 11}, {10, 11}} {
+	for _, c := range []struct{ group, node cluster.Level }{{11, 11}, {12, 12}, {11, 12}} {
 		simulate(t, func(t *testing.T) {
 			n := votingCluster(t, 1, threeCopies, atLevel(c.group))[0]
 			err := n.local.update(func(id *identity) { id.Level = c.node })

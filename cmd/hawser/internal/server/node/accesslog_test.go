@@ -244,13 +244,15 @@ func TestAccessLogPaths(t *testing.T) {
 	u := dialAudited(t, n.Node, client.Options{})
 	a := u.mkdir(u.walk("/main"), "a")
 	b := u.mkdir(a, "b")
-	kept, later, gone := u.create(b, "kept", 0o644), u.create(b, "later", 0o644), u.create(b, "gone", 0o644)
+	kept, later := u.create(b, "kept", 0o644), u.create(b, "later", 0o644)
+	owner := dialAudited(t, n.Node, client.Options{UID: 7}) // no other user can read a removed file in a snapshot
+	gone := owner.create(b, "gone", 0o644)
 	u.must(errors.Join(kept.Close(u.ctx), later.Close(u.ctx), gone.Close(u.ctx)))
 	_, err := n.CreateSnapshot(u.ctx, api.SnapshotRequest{Volume: "main", Name: "s"})
 	u.must(err)
 	past := u.walk("/main/a/.snapshot/s/b/gone")
 	u.remove(b, "gone")
-	u.must(u.Close(u.ctx))
+	u.must(errors.Join(u.Close(u.ctx), owner.Close(u.ctx)))
 	exportAudited(t, n.Client, "/", "access")
 	n.stop()
 

@@ -114,7 +114,8 @@ func install(t *testing.T, name string) *site {
 // mount boots the client with a package, mounts the cluster as the README says, and takes a lock.
 func (s *site) mount(lab *kclient.Lab, deb string) {
 	s.client = newClient(s.t, lab, unpack(s.t, deb)+"/usr/bin")
-	s.client.run(tolerateWarnings(readREADME(s.t).client))
+	const withoutUdev = "mkdir -p /etc/udev/rules.d; udevadm() { :; }\n" // TestRecipeForReadAhead runs the rule
+	s.client.run(withoutUdev + tolerateWarnings(readREADME(s.t).client))
 	s.client.holdLock()
 	s.check()
 }

@@ -347,7 +347,8 @@ func installAsReadme(t *testing.T) *readmeSite {
 	s.on(3, tolerant+strings.Replace(anyNode, "hawser doctor", awaitAddresses+"hawser doctor", 1))
 
 	const readdress = "ip addr flush dev vec0; ip addr add %s/24 dev vec0; ip route replace " + kclient.Subnet + ".0/24 dev vec0\n"
-	mount := writableEtc + "\n" + tolerant + "cd /\n" + eachClient
+	const withoutUdev = "; mkdir -p /etc/udev/rules.d; udevadm() { :; }\n" // TestRecipeForReadAhead runs the rule
+	mount := writableEtc + withoutUdev + tolerant + "cd /\n" + eachClient
 	s.in(s.client(1, "256M"), fmt.Sprintf(readdress, adminHost[1])+mount+
 		"echo alice:x:1001:1001::/:/bin/sh >>/etc/passwd; echo alice:x:1001: >>/etc/group\n"+giveDirectory[1]+"; mkdir -m 1777 /mnt/nfs/shared")
 	s.ordinary, s.outsider = s.client(2, "256M"), s.client(3, "128M")

@@ -60,3 +60,13 @@ func TestIncompleteRowIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// TestPrefixKindIsFree keeps a command from taking the kind that is reserved as the prefix of longer numbers.
+func TestPrefixKindIsFree(t *testing.T) {
+	const prefix fsm.Kind = 125
+	for _, kind := range []fsm.Kind{prefix, prefix | byteNames} {
+		if commands[kind].handler.apply != nil {
+			t.Errorf("a command has the reserved kind %d", kind)
+		}
+	}
+}

@@ -53,6 +53,9 @@ type exporter struct {
 	report   func(string)
 	progress func(string)
 	ownerOff bool // owners cannot be set, which was reported
+	// private closes the top of the copy to all but its owner. It is set for a volume in a junction, which
+	// may have been protected only by its exports.
+	private bool
 	// junctions has the inner volumes by directory. It is empty if each volume gets a directory of its own.
 	junctions map[cluster.Ino]cluster.VolumeID
 	open      func(_ context.Context, _ cluster.VolumeID, to string) (*exporter, error)
@@ -93,6 +96,7 @@ func (x *exporter) cross(id cluster.VolumeID, to, path string) error {
 		x.fail("%s: volume %d in this junction is not exported: %v", bytename.Path(to).Brief(), id, err)
 		return x.ctx.Err()
 	}
+	inner.private = true
 	return inner.run(path)
 }
 
@@ -180,6 +184,10 @@ func (x *exporter) finishDirectory(n *treewalk.Node) error {
 	a, _ := x.view.Inode(n.Ino)
 	x.sum.Others++
 	path := x.destination(n)
+	if x.private && n.Depth == 0 {
+		x.report(fmt.Sprintf("%s is in a junction, so only its owner has access; it had the mode %04o", bytename.Path(path), acl.VisibleMode(&a)))
+		acl.RestrictToOwner(&a)
+	}
 	return x.attributes(a, path, path)
 }
 

@@ -188,6 +188,7 @@ func TestSnapshotOnLaggingFollower(t *testing.T) {
 // The holder of a delegation would go on using the rights that it has cached.
 func TestPermissionsRecallSnapshotDelegations(t *testing.T) {
 	testSeal(t, time.Minute, func(t *testing.T, e *sealEnv) {
+		unchanged := e.a.create("unchanged")
 		old := e.file.At(e.a.takeSnapshot("s"))
 		e.b.wantContent(old, []byte("old"))
 		var w recallRecorder
@@ -204,8 +205,15 @@ func TestPermissionsRecallSnapshotDelegations(t *testing.T) {
 		if got := recalledAfterChmod(e.file); got != seal.Index {
 			t.Errorf("recalled seal %d, want %d", got, seal.Index)
 		}
-		if next, ok := e.b.Sealed(old.Shared()); !ok || next == seal {
+		if _, ok := e.b.Sealed(old.Shared()); ok {
+			t.Error("a shared version can be delegated although the live file has other permissions")
+		}
+		next, ok := e.b.Sealed(unchanged.At(old.Snapshot))
+		if !ok || next == seal {
 			t.Errorf("the next seal is %v, %v; want a new one", next, ok)
+		}
+		if next.CommonIndex() != seal.CommonIndex() {
+			t.Errorf("a node without that recall would refuse the stateids of seal %v", next)
 		}
 	})
 }

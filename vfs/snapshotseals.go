@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/hawserfs/hawser/cluster"
+	"github.com/hawserfs/hawser/cluster/fsm/volume"
 	"github.com/hawserfs/hawser/internal/wait"
 )
 
@@ -36,6 +37,10 @@ func watchedBit(ino Ino) (index Ino, mask byte) { return ino % watchedBits / 8, 
 // recallShift places snapshotSeals.recalls above the log index in a SealID.
 const recallShift = 44
 
+// CommonIndex returns the part of s.Index on which all nodes agree. Each node counts the recalls of a snapshot by
+// itself, so a stateid that a data server or the next front-end must accept cannot depend on that count.
+func (s SealID) CommonIndex() uint64 { return s.Index % (1 << recallShift) }
+
 // sealOf returns the seal of a snapshot, if it is readable on this node.
 func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
 	s, ok := x.View.Snapshot(id)
@@ -48,8 +53,9 @@ func (x *snapshotSeals) sealOf(id SnapshotID) (SealID, bool) {
 	return x.used[id], true
 }
 
-// sealOfFile is sealOf for a file that may be delegated. A file that isClosed may not, because the delegation would
-// serve all users of its client, and might have been granted by a failed node before the change.
+// sealOfFile is sealOf for a file that may be delegated. A file that isClosed, or whose live version has other
+// permissions, may not: the delegation would serve all users of its client, and might have been granted by a failed
+// node before the change.
 func (x *snapshotSeals) sealOfFile(f File) (SealID, bool) {
 	seal, ok := x.sealOf(f.Snapshot)
 	t, err := x.View.At(f.Snapshot)
@@ -57,8 +63,12 @@ func (x *snapshotSeals) sealOfFile(f File) (SealID, bool) {
 		return SealID{}, false
 	}
 	old, _ := t.Inode(f.Ino)
-	if old.Type != cluster.TypeRegular || isShared(f, &old) {
+	if old.Type != cluster.TypeRegular {
 		return seal, true
+	}
+	if isShared(f, &old) {
+		live, exists := x.View.Inode(f.Ino)
+		return seal, !exists || volume.PermissionsOf(&live) == volume.PermissionsOf(&old)
 	}
 	x.watch(f.Ino) // after sealOf, so that whatever clears the watch also ends this seal
 	live, _ := x.View.Inode(f.Ino)

@@ -79,7 +79,7 @@ func (m *Manager) sealedOther(c *Client, f, scope vfs.File, seal vfs.SealID, sal
 func (m *Manager) sealedMAC(c *Client, o vfs.StateID, f, scope vfs.File, seal vfs.SealID) [3]byte {
 	var b [20]byte
 	binary.BigEndian.PutUint32(b[:], f.Gen)
-	binary.BigEndian.PutUint64(b[4:], seal.Index)
+	binary.BigEndian.PutUint64(b[4:], seal.CommonIndex())
 	binary.BigEndian.PutUint64(b[12:], uint64(scope.Ino))
 	return m.keyed('s', c.ID, b[:], o[:macAt])
 }

@@ -54,6 +54,7 @@ func parseParameters(given map[string]string) (parameters, error) {
 func (p *parameters) set(key, value string) (err error) {
 	texts := map[string]*string{
 		"consistency": &p.class.Consistency, "ec": &p.class.Code, "disk": &p.class.Disk, "unit": &p.class.Unit, "readahead": &p.class.ReadAhead,
+		"old_versions": &p.class.OldVersions,
 	}
 	switch key {
 	case "path":
@@ -90,7 +91,7 @@ func (p *parameters) set(key, value string) (err error) {
 		if field := texts[key]; field != nil {
 			*field = value
 		} else if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-			err = errors.New("is unknown: use path, consistency, copies, min_copies, ec, disk, unit, readahead, files, mode, uid, gid, server, read_ahead_kb or export_options")
+			err = errors.New("is unknown: use path, consistency, copies, min_copies, ec, disk, unit, readahead, old_versions, files, mode, uid, gid, server, read_ahead_kb or export_options")
 		}
 	}
 	return err

@@ -97,7 +97,7 @@ func TestHiddenStore(t *testing.T) {
 	n := startSingle(t, c, api.Class{Copies: 1})
 	n.use(func(c *client.Client) { writeFiles(t, c, "main") })
 
-	link("/proc/self") // another file system, in which nothing can be created
+	link(os.DevNull) // on another file system that has a size, and nothing can be created in it
 	eventually(t, "the store is withdrawn", func() bool { _, served := n.disks.Server.Local(1); return !served })
 	if reports, problems := n.disks.Reports(), n.disks.Problems(nil); len(reports) > 0 || !strings.Contains(strings.Join(problems, ""), "another file system") {
 		t.Errorf("got the reports %+v and the problems %q", reports, problems)

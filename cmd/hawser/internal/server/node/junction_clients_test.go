@@ -111,7 +111,7 @@ func TestJunctionParentAndReferral(t *testing.T) {
 }
 
 // TestJunctionRemovalNamesIdleWriter has a client that sends nothing after it has opened a file, so
-// that no front-end knows of that open after a restart or a move.
+// that no front-end knows of that open after a restart.
 func TestJunctionRemovalNamesIdleWriter(t *testing.T) {
 	testtier.FullOnly(t)
 	t.Parallel()
@@ -123,17 +123,17 @@ func TestJunctionRemovalNamesIdleWriter(t *testing.T) {
 	b.mkdir("/outer", "j")
 	_, err = a.nfs.CreateFile(ctx, a.walk("/main"), "log", 0o644)
 	a.is("create", err, nil)
-	wantNamed := func(when string) {
+	wantNamed := func(when string, want bool) {
 		b.is("add", b.addJunction("/outer/j", "main"), nil)
 		j, err := b.RemoveJunction(ctx, api.JunctionRequest{FilePath: api.NewFilePath("/outer/j")})
 		b.is("remove", err, nil)
-		if !strings.Contains(strings.Join(j.Notices, "\n"), "open or delegated files in /main: 127.") {
+		if strings.Contains(strings.Join(j.Notices, "\n"), "open or delegated files in /main: 127.") != want {
 			t.Errorf("%s, the notices are %q", when, j.Notices)
 		}
 	}
 	a.stop()
 	a = newNamespace(start(t, confs[0]))
-	wantNamed("after a restart")
+	wantNamed("after a restart", true)
 	a.moveMain(b)
-	wantNamed("after a move")
+	wantNamed("after a move, which releases the open", false)
 }

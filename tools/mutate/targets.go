@@ -25,7 +25,7 @@ var targets = []target{
 
 	// Clients' state and grace periods.
 	{dir: "nfsd/state", code: "*.go", users: []string{"nfsd/nfs4"}},
-	{dir: "nfsd/nfs4", code: "grace.go redirect.go"},
+	{dir: "nfsd/nfs4", code: "grace.go"},
 	{dir: "nfsd/internal/nlm", code: "grace.go"},
 	{dir: "cluster/fsm/registry", code: "grace.go"},
 	{dir: "cmd/hawser/internal/parts/failover", code: "grace.go lockhosts.go holders.go"},

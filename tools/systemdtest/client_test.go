@@ -47,7 +47,7 @@ func (k *client) runOutside(script string) {
 // run runs a script that must succeed.
 func (k *client) run(script string) {
 	k.t.Helper()
-	k.runOutside("nsenter --mount --target $(cat /run/namespace) bash -e <<'END'\n" + script + "\nEND")
+	k.runOutside("nsenter --mount --target $(cat /run/namespace) bash -e <<'END_OF_SCRIPT'\n" + script + "\nEND_OF_SCRIPT")
 }
 
 // holdLock starts a process that locks a file for the rest of the test, and appends to it on request.

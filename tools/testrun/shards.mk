@@ -18,7 +18,7 @@ TURN  ?= none
 WITH_LONG_TESTS = $(IS_FULL)$(filter 3,$(TURN))
 
 # The wide tier also runs each shard of TURN2 whose inputs differ from those in this commit, on which all four have passed.
-TURN2_PASSED   := 037e7c4a
+TURN2_PASSED   := 71917421
 package_INPUTS := go.mod tools/dist conf/hawser.service cmd/hawser/VERSION cmd/hawser/internal/gen/manual
 systemd_INPUTS := $(package_INPUTS) README.md tools/systemdtest
 gogit_INPUTS   := go.mod nfsd/client/billyfs cmd/hawser/internal/server/node/billyfs_test.go

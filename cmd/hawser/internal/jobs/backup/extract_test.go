@@ -207,7 +207,7 @@ func TestExtractBelowEachChildQuota(t *testing.T) {
 	d.wantNoCopy()
 }
 
-// wantNoCopy checks that the extraction has failed for good, and has left nothing.
+// wantNoCopy checks that the extraction has failed permanently, and has left nothing.
 func (s *site) wantNoCopy() {
 	s.t.Helper()
 	top, _ := s.View().Inode(root)

@@ -155,7 +155,7 @@ func (r *Returning) RelieveScarcity(ctx context.Context, v *member.Volume) {
 }
 
 // obey lets the demanded bins yield in the volumes that this node leads. A bin that fails to is demanded again.
-// Writers wait anew, so that none gets ENOSPC while the trash can yield.
+// Writers wait again, so that none gets ENOSPC while the trash can yield.
 func (r *Returning) obey(ctx context.Context, d demand) {
 	for id, demanded := range d {
 		r.waits.restart()
